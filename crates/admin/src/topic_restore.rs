@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
-use chronik_status::{TopicRestoreRequest, TopicRestoreResponse, bytes};
+use chronik_status::{TopicRestoreRequest, TopicRestoreResponse, bytes, names};
 use clap::Args;
 
 use crate::config_changes::{self, ConfigAssignment};
@@ -72,7 +72,11 @@ pub async fn run(connect: &ConnectArgs, args: &TopicRestoreArgs) -> anyhow::Resu
         if args.at.is_none() && !response.was_deleted {
             output::line("this is its latest state: records that were deleted earlier need --at");
         }
-        output::line("committed offsets are not restored, and ACLs apply by the topic's new name");
+        if !response.groups.is_empty() {
+            let groups = Vec::from_iter(response.groups.iter().map(|id| chronik_apply::printable(id)));
+            output::line(&format!("with the offsets and queues of {}", names(&groups, 0)));
+        }
+        output::line("ACLs and schemas apply by the topic's new name");
     }
     response
         .warnings

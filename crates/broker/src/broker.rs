@@ -219,7 +219,10 @@ impl Broker {
                 metadata: metadata.clone(),
                 replicas: replicas.clone(),
                 peers: peers.clone(),
-                broker: Box::new(TieringAdapter(transactions.clone())),
+                broker: Box::new(TieringAdapter {
+                    transactions: transactions.clone(),
+                    groups: groups.clone(),
+                }),
             };
             let remote_storage = RemoteStorage::new(tiering, store);
             let dead_letters = DeadLetterAdapter {

@@ -9,7 +9,7 @@ use chronik_context::node_calls::{
     APPEND_AUDIT, APPEND_SHARED, BALANCE, BESIDE_BROKER, CHECK_TRUNCATIONS, CLUSTER_LINKS, DESCRIBE_QUORUM,
     FORWARD_REQUEST, FORWARD_WITH_GROUPS, FORWARD_WITH_NAME, GET_END_OFFSETS, GET_LAG_HISTORY,
     GET_LOG_POSITIONS, GET_PRODUCERS, JOIN_TRANSACTION, PAUSE_SHARE_MEMBER, READ_FOR_REPAIR, READ_SHARED,
-    REMOTE_STORAGE, REPORT_QUEUES, SHARE_STATE, SYNC_OFFSETS, WRITE_MARKERS, unknown_kind,
+    REMOTE_STORAGE, REPORT_QUEUES, RESTORE_GROUP, SHARE_STATE, SYNC_OFFSETS, WRITE_MARKERS, unknown_kind,
 };
 use chronik_partitions::{FIRST_REPLICATION_KIND, carries_records};
 use chronik_peer::{InboundLink, PeerEvent, PeerHandler, PeerInfo};
@@ -74,6 +74,7 @@ impl PeerHandler for BrokerPeerHandler {
             REMOTE_STORAGE => parts.remote_storage.clone().handle_peer_call(payload),
             CLUSTER_LINKS => parts.links.clone().handle_peer_call(payload),
             SYNC_OFFSETS => parts.groups.handle_link_call(from.node(), &payload),
+            RESTORE_GROUP => parts.groups.handle_restore_call(&payload),
             BESIDE_BROKER => match self.beside.get() {
                 Some(responses) => responses(payload),
                 None => at_once(Err("the node is starting".to_owned())),

@@ -68,6 +68,8 @@ pub const SYNC_OFFSETS: u8 = 68;
 pub const FORWARD_WITH_GROUPS: u8 = 69;
 /// Wraps [`FORWARD_REQUEST`] or [`FORWARD_WITH_GROUPS`] for a client whose token has a readable name.
 pub const FORWARD_WITH_NAME: u8 = 70;
+/// Gives a group its state in a restored topic; `coordination/src/groups/restored_groups.rs` has the JSON.
+pub const RESTORE_GROUP: u8 = 71;
 
 /// Returns the error for a call of an unknown kind. [`CallError::is_unknown_call`] recognizes it.
 pub fn unknown_kind(kind: u8) -> String {

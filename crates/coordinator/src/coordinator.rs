@@ -301,6 +301,10 @@ impl GroupCoordinator {
                 self.commit_in_transaction(id, request);
                 self.forget_if_unused(&request.commit.group_id);
             }
+            GroupRequest::OffsetRestore(request) => {
+                self.restore_offsets(id, request);
+                self.forget_if_unused(&request.group_id);
+            }
             GroupRequest::OffsetSync(request) => {
                 self.sync_offsets(id, request);
                 self.forget_if_unused(&request.group_id);

@@ -74,6 +74,7 @@ mod request;
 mod response;
 pub mod share_partition;
 mod timers;
+mod topic_groups;
 mod transactional_offsets;
 pub mod transactions;
 mod view;
@@ -97,8 +98,9 @@ pub use records::{GroupMetadataRecord, GroupRecord, MemberRecord, OffsetCommitRe
 pub use request::{
     DeleteGroupsRequest, DescribeGroupsRequest, GroupRequest, HeartbeatRequest, JoinGroupRequest,
     LeaveGroupRequest, ListGroupsRequest, MemberIdentity, OffsetCommitPartition, OffsetCommitRequest,
-    OffsetCommitTopic, OffsetDeleteRequest, OffsetFetchRequest, OffsetSyncRequest, OffsetSyncScope,
-    SyncGroupRequest, SyncedCommit, TopicPartitions, TransactionalWrite, TxnOffsetCommitRequest,
+    OffsetCommitTopic, OffsetDeleteRequest, OffsetFetchRequest, OffsetRestoreRequest, OffsetSyncRequest,
+    OffsetSyncScope, SyncGroupRequest, SyncedCommit, TopicPartitions, TransactionalWrite,
+    TxnOffsetCommitRequest,
 };
 pub use response::{
     DeleteGroupsResponse, DescribeGroupsResponse, GroupDescription, GroupListing, GroupResponse,
@@ -106,4 +108,5 @@ pub use response::{
     ListGroupsResponse, MemberDescription, OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse,
     OffsetFetchTopic, SyncGroupResponse, TopicErrors,
 };
+pub use topic_groups::TopicGroups;
 pub use view::{GroupSettings, MetadataView, MirrorView, TopicView};

@@ -79,6 +79,8 @@ pub enum ModernOperation {
     AlterShareOffsets(Vec<(TopicId, i32, i64)>),
     /// Sets the start offsets that a cluster link has read at its source, unless the group has had a member here.
     SyncShareOffsets(Vec<(TopicId, i32, i64)>),
+    /// Replaces the state and pages of a partition in a restored topic. Creates the group if necessary.
+    RestoreShareState(Box<ShareStateCall>),
     /// Deletes the state of topics from an empty share group.
     DeleteShareOffsets(Vec<TopicId>),
 }

@@ -22,6 +22,7 @@ pub enum GroupRequest {
     OffsetFetch(OffsetFetchRequest),
     OffsetDelete(OffsetDeleteRequest),
     OffsetSync(OffsetSyncRequest),
+    OffsetRestore(OffsetRestoreRequest),
     DescribeGroups(DescribeGroupsRequest),
     ListGroups(ListGroupsRequest),
     DeleteGroups(DeleteGroupsRequest),
@@ -247,6 +248,18 @@ pub struct OffsetSyncRequest {
     pub commits: BTreeMap<TopicPartition, SyncedCommit>,
     /// Whether the group has committed at the source since the last sync, which restores offsets deleted here.
     pub has_committed: bool,
+}
+
+/// Gives a group its offsets in a restored topic, except where it has committed there already. The response is that of a
+/// sync, and counts those partitions as skipped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OffsetRestoreRequest {
+    /// The group's id.
+    pub group_id: Arc<str>,
+    /// The restored topic.
+    pub topic: TopicId,
+    /// The partition, offset and metadata of each commit.
+    pub commits: Vec<(i32, i64, Arc<str>)>,
 }
 
 /// A commit at a link's source.

@@ -313,7 +313,9 @@ impl GroupResponse {
             GroupRequest::ListGroups(_) => {
                 GroupResponse::ListGroups(ListGroupsResponse { error, groups: Vec::new() })
             }
-            GroupRequest::OffsetSync(_) => GroupResponse::OffsetSync(Err(error)),
+            GroupRequest::OffsetSync(_) | GroupRequest::OffsetRestore(_) => {
+                GroupResponse::OffsetSync(Err(error))
+            }
             GroupRequest::Modern(_) => GroupResponse::Modern(Err(error.into())),
             GroupRequest::DeleteGroups(request) => GroupResponse::DeleteGroups(DeleteGroupsResponse {
                 groups: request.groups.iter().map(|id| (id.clone(), error)).collect(),

@@ -39,7 +39,7 @@ pub use names::PartitionPrefix;
 pub use plan::{LocalLog, RequestedChange, Step, TieringPolicy, log_start, next_step, upload_start};
 pub use reader::{FoundRecord, RemoteBatches, RemoteRead, RemoteReader};
 pub use recovery_point::{DeletedTopic, PartitionCut, RecoveryPoint};
-pub use restore::{InheritedLog, RestoreOptions, later_remote_log};
+pub use restore::{CommittedBatches, InheritedLog, RestoreOptions, later_remote_log};
 pub use segments::LocalBatches;
 pub use sweep::{delete_topic, stored_topics, sweep};
 pub use verify::{VerifiedSegments, verify_segments};

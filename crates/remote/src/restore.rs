@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
 use chronik_meta::{RemoteLog, RemoteLogKind};
 use chronik_store::{ObjectStore, StoreError};
 
@@ -13,6 +14,7 @@ use crate::error::RemoteError;
 use crate::format::{self, AbortedRange, Extent, Manifest};
 use crate::names::PartitionPrefix;
 use crate::recovery_point::PartitionCut;
+use crate::segments::LocalBatches;
 use crate::{manifests, segments};
 
 /// The remote log of a restored partition.
@@ -261,6 +263,12 @@ impl InheritedLog {
         Ok(inherited)
     }
 
+    /// Returns a reader of its committed records. Call it before [`InheritedLog::create`].
+    pub fn committed_batches(&self) -> CommittedBatches<'_> {
+        let parts = self.contents.iter().flat_map(|(.., parts)| parts.iter().rev().cloned());
+        CommittedBatches { log: self, unvisited: parts.collect() }
+    }
+
     /// Creates the first manifest of `target`. It lists the source's whole segments, unless `copied` is given, to which
     /// the size of each copy is added. Another topic needs copies.
     ///
@@ -313,6 +321,45 @@ impl InheritedLog {
     }
 }
 
+/// Reads the committed records of an [`InheritedLog`] in offset order, without their producers.
+pub struct CommittedBatches<'a> {
+    log: &'a InheritedLog,
+    /// The last one is next.
+    unvisited: Vec<RestoredPart>,
+}
+
+impl CommittedBatches<'_> {
+    /// Returns the batches of the next segment.
+    ///
+    /// # Errors
+    /// A request failed, or an object is corrupt.
+    pub async fn next(&mut self, store: &dyn ObjectStore) -> Result<Option<Bytes>, RemoteError> {
+        let Some((source, manifest, _)) = &self.log.contents else { return Ok(None) };
+        let next = next_segment(store, *source, &mut self.unvisited, &manifest.aborted).await?;
+        Ok(next.map(|(_, mut batches)| batches.parts.pop().unwrap_or_default()))
+    }
+}
+
+/// Loads the last segment of `unvisited`, or the first of its last page, and keeps the committed records.
+async fn next_segment(
+    store: &dyn ObjectStore,
+    source: PartitionPrefix,
+    unvisited: &mut Vec<RestoredPart>,
+    aborted: &[AbortedRange],
+) -> Result<Option<(RestoredPart, LocalBatches)>, RemoteError> {
+    while let Some(RestoredPart { extent, offsets }) = unvisited.pop() {
+        if extent.is_page() {
+            let listed = manifests::load_page(store, &source, &extent).await?.into_iter().rev();
+            unvisited.extend(listed.map(|extent| RestoredPart { extent, offsets: offsets.clone() }));
+            continue;
+        }
+        let offsets = offsets.start.max(extent.base)..offsets.end;
+        let batches = segments::load(store, source, extent, offsets.clone()).await?;
+        return Ok(Some((RestoredPart { extent, offsets }, batches.without_producers(aborted))));
+    }
+    Ok(None)
+}
+
 /// Adds the committed records of a snapshot's extent to a new topic of the same cluster, whose replicas download them.
 async fn append_without_producers(
     draft: &mut ManifestDraft<'_>,
@@ -320,17 +367,11 @@ async fn append_without_producers(
     extent: Extent,
     offsets: &Range<i64>,
 ) -> Result<(), RemoteError> {
-    let mut unvisited = vec![extent];
-    while let Some(extent) = unvisited.pop() {
-        if extent.is_page() {
-            unvisited.extend(manifests::load_page(draft.store, &source, &extent).await?.into_iter().rev());
-            continue;
-        }
+    let mut unvisited = vec![RestoredPart { extent, offsets: offsets.clone() }];
+    while let Some((RestoredPart { extent, offsets }, batches)) =
+        next_segment(draft.store, source, &mut unvisited, &draft.manifest.aborted).await?
+    {
         draft.manifest.segments = draft.manifest.segments.saturating_sub(1);
-        let offsets = offsets.start.max(extent.base)..offsets.end;
-        let batches = segments::load(draft.store, source, extent, offsets.clone())
-            .await?
-            .without_producers(&draft.manifest.aborted);
         if !batches.parts.is_empty() {
             draft.append(offsets.start, batches, extent.retention_timestamp).await?;
         }

@@ -111,7 +111,9 @@ pub struct TopicRestoreResponse {
     pub copied_bytes: u64,
     /// The partitions of the new topic.
     pub partitions: Vec<RestoredPartition>,
-    /// The retention limits that were raised, or that delete restored records.
+    /// The groups whose committed offsets or queues came back with the topic.
+    pub groups: Vec<String>,
+    /// The groups that did not, and the retention limits that were raised or that delete restored records.
     pub warnings: Vec<RemoteNotice>,
 }
 

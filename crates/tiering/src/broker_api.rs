@@ -1,16 +1,21 @@
 //! What tiered storage needs from the broker, which depends on this crate.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use chronik_base::{BoxFuture, TopicId};
 use chronik_log::PartitionKey;
-use chronik_meta::{Assignments, Image};
+use chronik_meta::{Assignments, Image, Topic};
 
 use crate::error::TieringError;
 
-/// The broker's transaction coordinators, and its rules for new partitions.
+/// The broker's coordinators, and its rules for new partitions.
 pub trait TieringBroker: Send + Sync {
     /// Returns the transaction coordinators that this node runs.
     fn transaction_coordinators(&self) -> Vec<Arc<dyn PausableCoordinator>>;
+
+    /// Starts collecting what groups had in a topic of a recovery point.
+    fn saved_groups(&self, topic: &Topic) -> Box<dyn SavedGroups>;
 
     /// Assigns `replicas` nodes to each of `count` partitions, from index `first` on.
     ///
@@ -35,6 +40,21 @@ pub trait TieringBroker: Send + Sync {
         more: usize,
         limit: usize,
     ) -> Result<(), TieringError>;
+}
+
+/// The committed offsets and the queues of one topic at a recovery point.
+pub trait SavedGroups: Send + Sync {
+    /// Reads the next batches of a partition of the offsets topic, which have only committed records.
+    ///
+    /// # Errors
+    /// They are corrupt.
+    fn read(&mut self, batches: &[u8]) -> Result<(), String>;
+
+    /// Returns the groups that had read the topic.
+    fn names(&self) -> BTreeSet<String>;
+
+    /// Gives them their state in the restored `topic`. Returns those that may not continue where they were, with the cause.
+    fn restore(&self, topic: TopicId) -> BoxFuture<BTreeMap<String, String>>;
 }
 
 /// A transaction coordinator, whose commits a recovery point delays.

@@ -27,7 +27,7 @@ mod state;
 mod store;
 mod uploads;
 
-pub use broker_api::{PausableCoordinator, TieringBroker};
+pub use broker_api::{PausableCoordinator, SavedGroups, TieringBroker};
 pub use context::TieringContext;
 pub use error::TieringError;
 pub use recovered::mark_recovered;

@@ -10,6 +10,7 @@ mod limits;
 mod link_offsets;
 mod modern;
 mod regex;
+mod restored_groups;
 mod view;
 
 pub use modern::{ModernResult, modern_request, modern_result};

@@ -185,6 +185,30 @@ impl ModernGroup {
         Ok(ModernResponse::Done)
     }
 
+    /// Workers that still run may have opened the state. The new epoch makes their leader read it again.
+    pub(crate) fn restore_share_state(
+        &mut self,
+        ctx: &mut GroupContext,
+        call: &ShareStateCall,
+    ) -> Result<ModernResponse, GroupError> {
+        let key = (call.topic_id, call.partition);
+        let old = self.share_state(ctx, key)?;
+        let pages: usize = call.pages.iter().map(|page| page.ranges.len() + PAGE_OVERHEAD).sum();
+        let bytes = pages + size_of_val(&*call.state.pending);
+        ctx.admit(&self.id, self.account(), &[(CoordinatorResource::GroupBytes, bytes)])?;
+        let state = ShareStateValue {
+            create_timestamp: old.create_timestamp,
+            state_epoch: old.state_epoch.wrapping_add(1),
+            leader_epoch: old.leader_epoch,
+            sequence: 0,
+            ..call.state.clone()
+        };
+        self.reset_share_state(key, Some(state));
+        call.pages.iter().for_each(|page| self.set_share_page(key, page.slot, &page.ranges));
+        self.recharge();
+        Ok(ModernResponse::Done)
+    }
+
     /// Follows the start offsets of a link's source. Complete records above them are delivered again.
     pub(crate) fn sync_share_offsets(
         &mut self,

@@ -73,6 +73,10 @@ impl GroupCoordinator {
                 let (group, ctx) = self.modern_group(id, GroupType::Share, true)?;
                 group.sync_share_offsets(ctx, offsets).map(ModernResponse::ShareOffsetsSynced)
             }
+            ModernOperation::RestoreShareState(call) => {
+                let (group, ctx) = self.modern_group(id, GroupType::Share, true)?;
+                group.restore_share_state(ctx, call)
+            }
             ModernOperation::DeleteShareOffsets(topics) => {
                 self.modern_group(id, GroupType::Share, false)?.0.delete_share_offsets(topics)
             }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::{NodeId, Uuid, random};
+use chronik_context::topic_names::OFFSETS_TOPIC;
 use chronik_remote::{RecoveryPoint, RequestedChange};
 use chronik_status::{DetachResponse, PurgeResponse};
 
@@ -134,14 +135,16 @@ impl StoreMaintenance {
         let mut latest = tokio::time::timeout(PRESERVE_WAIT, self.state.latest.lock())
             .await
             .map_err(|_| TieringError::Unavailable("a recovery point is delayed".to_owned()))?;
-        let ends = self
-            .participant
-            .call_all::<LogEnds>(nodes, &RemoteStorageCall::LogEnds { topics: topics.to_vec() })
-            .await;
+        // A restore takes the groups from the point too. After a new point, they may have committed again.
+        let offsets =
+            self.context.metadata.image().topic(OFFSETS_TOPIC).map(|topic| topic.id.0).filter(|_| !always);
+        let call = RemoteStorageCall::LogEnds { topics: topics.iter().copied().chain(offsets).collect() };
+        let (ends, mut has_groups) = (self.participant.call_all::<LogEnds>(nodes, &call).await, true);
         let (mut cuts, mut has_all) =
             (latest.as_ref().map(|point| point.cuts.clone()).unwrap_or_default(), true);
         for (topic, index, end) in ends.into_iter().flat_map(|(_, ends)| ends.unwrap_or_default()) {
             match cuts.get_mut(&Uuid(topic)).and_then(|cuts| cuts.get_mut(index as usize)) {
+                cut if Some(topic) == offsets => has_groups &= end <= cut.map_or(0, |cut| cut.end),
                 Some(cut) => {
                     cut.last = end <= cut.end;
                     has_all &= cut.last;
@@ -156,7 +159,7 @@ impl StoreMaintenance {
             self.state.note_point(&point, point.time_ms);
             *latest = Some(point);
         }
-        Ok(has_all)
+        Ok(has_all && has_groups)
     }
 
     /// See [`crate::RemoteStorage::claim`].

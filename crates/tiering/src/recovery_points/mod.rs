@@ -11,4 +11,5 @@ pub(crate) mod read_replica;
 pub(crate) mod report;
 pub(crate) mod restore;
 mod restored_configs;
+mod restored_groups;
 pub(crate) mod topic_restore;

@@ -16,6 +16,7 @@ use super::collector::Collector;
 use super::import::{effective_configs, point_at};
 use super::inherit::Inheritance;
 use super::restored_configs::{keep_records, with_overrides};
+use super::restored_groups::PointGroups;
 use crate::context::TieringContext;
 use crate::error::TieringError;
 use crate::store::TieredStore;
@@ -121,6 +122,7 @@ impl TopicRestorer {
         let mut restored = effective_configs(&point, &source, settings);
         restored.insert("remote.storage.enable".to_owned(), "true".to_owned());
         let mut configs = with_overrides(&restored, &request.configs, settings)?;
+        let groups = PointGroups::read(context, &*store.objects(), &point, &source).await?;
         let id: TopicId = random::uuid();
         let inheritance = Inheritance {
             store: store.objects(),
@@ -152,7 +154,7 @@ impl TopicRestorer {
         }
         let logs =
             Vec::from_iter(topics.iter().flat_map(|topic| &topic.partitions).filter_map(|one| one.log));
-        let warnings =
+        let mut warnings =
             keep_records(name, &mut configs, &request.configs, &logs, settings, context.node.wall_ms());
         if let Some(mut topic) = topics.pop().filter(|_| !request.dry_run) {
             (topic.name, topic.id, topic.created) = (name.clone(), id, context.node.wall_ms());
@@ -167,6 +169,11 @@ impl TopicRestorer {
             }
             tracing::info!(topic = %name, source = %source.name, recovery_point = point.number, "restored a topic from the object store");
         }
+        let (groups, notices) = match was_deleted {
+            true => groups.restore(Some(id).filter(|_| !request.dry_run)).await,
+            false => (Vec::new(), Vec::from_iter(groups.left_behind())),
+        };
+        warnings.extend(notices);
         Ok(TopicRestoreResponse {
             done: !request.dry_run,
             running: false,
@@ -174,6 +181,7 @@ impl TopicRestorer {
             recovery_point: Some(context.describe(&point, point.time_ms)),
             copied_bytes: copied.load(Ordering::Relaxed),
             partitions,
+            groups,
             warnings,
         })
     }
