@@ -152,6 +152,11 @@ pub enum ClientError {
         /// The partition.
         partition: i32,
     },
+    /// A topic that is being read has a new id.
+    #[error(
+        "topic {0} was deleted, and then created or restored; run the command again to read the new topic"
+    )]
+    TopicReplaced(String),
     /// The record batches are malformed.
     #[error("{topic}-{partition} at offset {offset}: {source}")]
     Batches {

@@ -206,8 +206,13 @@ impl ShareReader {
         failure: &mut Option<ClientError>,
     ) -> Result<Vec<(NodeId, Vec<i32>)>, ClientError> {
         self.heartbeat().await?;
-        let known = self.client.topic(&self.topic, false).await?.partitions;
+        let topic = self.client.topic(&self.topic, false).await?;
+        let known = topic.partitions;
         let partitions = match &self.membership {
+            // It would be assigned the new topic's partitions, and never fetch them.
+            Some(_) if topic.id != self.topic_id => {
+                return Err(ClientError::TopicReplaced(self.topic.clone()));
+            }
             Some(membership) => membership.assigned.clone(),
             None => known.keys().copied().collect(),
         };

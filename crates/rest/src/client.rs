@@ -76,6 +76,7 @@ pub fn refusal(error: ClientError) -> ApiError {
             let hint = "reset the partition to a position or a time first, and then shift it";
             return failed(StatusCode::CONFLICT, "no_committed_offset").hint(hint);
         }
+        E::TopicReplaced(_) => ErrorCode::UnknownTopicId,
         E::BadPassword(_) => return failed(StatusCode::BAD_REQUEST, "bad_body"),
         E::TooLarge { .. } => return failed(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large"),
         E::BadAddress(_)

@@ -1,6 +1,7 @@
 """Queues lose no job when workers fail, and have retries, delays and redrive."""
 
 import base64
+import os
 import socket
 import subprocess
 import sys
@@ -247,6 +248,14 @@ def test_exec_acknowledges_by_exit_code_and_a_pipe_warns(start):
         assert "cannot find" in queue.cluster.fails(*consume, "--exec", script)
     piped = queue.cluster.attempt(*consume, "--max=1")
     assert piped.stdout == "job\n" and "--exec" in piped.stderr
+
+
+def test_a_worker_exits_if_its_topic_is_replaced_during_a_job(start):
+    queue = Queue(start("cluster"))
+    queue.add("job")
+    replace = "; ".join(f"'{os.environ['BROKER']}' topic {verb} jobs -b {queue.cluster.bootstrap}" for verb in ["delete", "create"])
+    # A heartbeat is due before the next fetch.
+    assert "topic jobs was deleted, and then created" in queue.cluster.fails("consume", "jobs", "--share-group=workers", "-f", "--exec", f"{replace}; sleep 6")
 
 
 @pytest.mark.parametrize("enabled", ["true", "false"])
