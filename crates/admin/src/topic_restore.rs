@@ -70,7 +70,9 @@ pub async fn run(connect: &ConnectArgs, args: &TopicRestoreArgs) -> anyhow::Resu
             storage::point_text(&response.recovery_point.clone().unwrap_or_default()),
         ));
         if args.at.is_none() && !response.was_deleted {
-            output::line("this is its latest state: records that were deleted earlier need --at");
+            output::line(
+                "this is its latest recovery point: newer records need `chronik storage sync` first, and deleted ones need --at",
+            );
         }
         if !response.groups.is_empty() {
             let groups = Vec::from_iter(response.groups.iter().map(|id| chronik_apply::printable(id)));

@@ -164,7 +164,10 @@ impl StartupApply {
         match self.apply_with_retries().await {
             Ok(skipped) => {
                 let what = skipped.iter().map(|reason| format!("skipped a change of {source}: {reason}"));
-                what.map(|what| notice(what, "to make it, run `chronik apply`")).collect()
+                what.map(|what| {
+                    notice(what, "compare the file with the restored resources, using `chronik diff`")
+                })
+                .collect()
             }
             Err(error) => vec![notice(
                 format!("the restore is complete, but {source} was not applied to it: {}", error.summary()),
