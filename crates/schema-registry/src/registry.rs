@@ -138,12 +138,29 @@ impl Registry {
         let is_whole = self.known.progress.lock().is_whole;
         // The initial load has no timeout.
         let caught_up = match is_whole {
-            true => tokio::time::timeout(READ_WAIT, self.catch_up()).await,
-            false => Ok(self.catch_up().await),
+            true => tokio::time::timeout(READ_WAIT, self.catch_up_with_new_topic()).await,
+            false => Ok(self.catch_up_with_new_topic().await),
         };
         match caught_up {
             Ok(caught_up) => caught_up.map_err(|error| error.to_string()),
             Err(_) => Err(format!("the leader of {TOPIC} did not respond within {READ_WAIT:?}")),
+        }
+    }
+
+    /// Retries briefly if nothing has been read yet: a new topic is in the metadata before its leader serves it.
+    async fn catch_up_with_new_topic(&self) -> Result<(), SchemaLogError> {
+        let started = Instant::now();
+        loop {
+            let caught_up = self.catch_up().await;
+            let is_new = self.known.progress.lock().position.is_none();
+            // After half of the wait, the error still has time to name its cause.
+            if !(is_new
+                && started.elapsed() < READ_WAIT / 2
+                && matches!(caught_up, Err(SchemaLogError::Unavailable(_))))
+            {
+                return caught_up;
+            }
+            tokio::time::sleep(PAUSE).await;
         }
     }
 

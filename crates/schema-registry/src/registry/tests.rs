@@ -170,6 +170,23 @@ async fn topic_errors_are_reported_or_retried() {
 }
 
 #[tokio::test]
+async fn a_read_waits_for_the_leader_of_a_new_topic() {
+    let log = InMemory::default();
+    let registry = Registry::new(Box::new(log.clone()));
+    assert_eq!(ids(&registry, "s").await, [0; 0]);
+    *log.topic.lock().unwrap() = Topic { exists: true, is_unreadable: true, ..Topic::default() };
+    let failed_read = log.reads.load(Ordering::SeqCst) + 1;
+    let lead = async {
+        while log.reads.load(Ordering::SeqCst) < failed_read {
+            tokio::task::yield_now().await;
+        }
+        log.topic.lock().unwrap().is_unreadable = false;
+    };
+    let get = registry.read(|state, _| state.by_id(1, "").map(|_| ()).ok_or_else(RegistryError::no_schema));
+    assert_eq!(tokio::join!(get, lead).0.unwrap_err().code(), 40403);
+}
+
+#[tokio::test]
 async fn a_recreated_topic_resets_the_state() {
     let log = InMemory::default();
     let registry = Registry::new(Box::new(log.clone()));
