@@ -317,13 +317,18 @@ fn retention_removes_a_last_segment_whose_records_are_deleted() {
 #[test]
 fn a_restart_does_not_lower_the_threshold() {
     let disk = SimulatedDisk::new(3);
+    // An unlimited disk would get a reserve that is large enough to resume writes with.
+    disk.set_capacity(Some(40 << 20));
     let manager = open(&disk);
     let log = manager.create_partition(key(0), forever()).unwrap();
     (0..24).for_each(|tag| assert!(log.append_leader(batch(1, 1 << 20, tag), 0, 0).is_ok()));
     manager.close().unwrap();
     // Less than an eighth of the disk, and more than the smallest threshold.
     disk.set_capacity(Some(used(&disk) + (2 << 20)));
-    assert_eq!(open(&disk).state(), StorageState::Full);
+    let manager = open(&disk);
+    // It tries to resume writes at once, and again after 100 ms.
+    std::thread::sleep(Duration::from_millis(300));
+    assert_eq!(manager.state(), StorageState::Full);
 }
 
 #[test]
