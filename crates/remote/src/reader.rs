@@ -62,13 +62,21 @@ pub struct FoundRecord {
     pub leader_epoch: i32,
 }
 
+/// The latest known manifest of a partition whose metadata names one that cannot be read, as when another cluster has
+/// deleted it.
+#[derive(Clone, Copy)]
+struct ManifestSuccessor {
+    /// It replaces no manifest after this one, because it may be a deposed leader's, which is never committed.
+    replaces: u64,
+    number: u64,
+}
+
 /// Reads all remote logs of a node through one cache. Its futures are ready at once if they need no request, and must
 /// be polled within a tokio runtime.
 #[derive(Clone)]
 pub struct RemoteReader {
     cache: Arc<PartCache>,
-    /// The latest known manifests of other clusters, which delete older ones without regard to this one.
-    successors: Arc<Mutex<LruCache<PartitionPrefix, u64>>>,
+    successors: Arc<Mutex<LruCache<PartitionPrefix, ManifestSuccessor>>>,
     /// The offset of the last failed read of each partition.
     failed: Arc<Mutex<BTreeMap<(TopicId, i32), i64>>>,
 }
@@ -112,18 +120,18 @@ impl RemoteReader {
         if prefix == *own && remote.kind != RemoteLogKind::Tier {
             return read(prefix, *remote).await;
         }
-        let known = self
-            .successors
-            .lock()
-            .get(&prefix)
-            .map_or(remote.manifest, |number| remote.manifest.max(*number));
+        let successor = self.successors.lock().get(&prefix).copied();
+        let known =
+            successor.filter(|one| remote.manifest <= one.replaces).map_or(remote.manifest, |one| one.number);
         match read(prefix, RemoteLog { manifest: known, ..*remote }).await {
             // The own metadata is behind the store after a backup was restored, or a lagging follower promoted.
             Err(RemoteError::Store(StoreError::NotFound(key)))
                 if prefix != *own || key.ends_with(".manifest") =>
             {
                 let manifest = manifests::newest_number(self.cache.store(), &prefix, known).await?;
-                self.successors.lock().put(prefix, manifest);
+                self.successors
+                    .lock()
+                    .put(prefix, ManifestSuccessor { replaces: remote.manifest, number: manifest });
                 read(prefix, RemoteLog { manifest, ..*remote }).await
             }
             outcome => outcome,

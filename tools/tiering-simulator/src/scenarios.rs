@@ -128,6 +128,25 @@ async fn a_late_sweep_does_not_trust_a_manifest_that_a_deposed_leader_has_create
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_later_manifest_replaces_only_those_that_were_missing() {
+    let (simulation, mut leader) = uploaded(1).await;
+    let outdated = simulation.committed();
+    simulation.produce(1);
+    leader.settle().await;
+    let remote = simulation.committed();
+    // A deposed leader has left a later manifest, which lacks the second batch.
+    let (deposed, _) = uploaded(1).await;
+    let manifest = deposed.model.lock().objects[&manifest_key(1)].clone();
+    let later = manifest_key(remote.manifest + 1);
+    simulation.model.lock().objects.insert(later.clone(), manifest);
+    simulation.model.lock().objects.remove(&manifest_key(outdated.manifest));
+    let reader = simulation.reader();
+    let _ = reader.read(&prefix(), &outdated, read_from(0)).await;
+    simulation.model.lock().objects.remove(&later);
+    simulation.check_read(&reader, &remote, read_from(outdated.end)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn any_flipped_byte_in_a_segment_is_an_error() {
     let (simulation, _) = uploaded(1).await;
     let (remote, objects) = (simulation.committed(), simulation.model.lock().objects.clone());
