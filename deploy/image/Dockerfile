@@ -3,7 +3,7 @@
 #   docker build --file deploy/image/Dockerfile --target compat --tag chronik:0.3.0-compat .
 # `cargo xtask dist` builds it without an engine; tests/install/image checks that the two agree.
 
-ARG BUILDER=rust:1.95.0-bookworm
+ARG BUILDER=rust:1.100.1-bookworm
 FROM ${BUILDER} AS build
 WORKDIR /src
 COPY . .

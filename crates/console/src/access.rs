@@ -12,7 +12,7 @@ use chronik_http::axum::response::Response;
 use chronik_http::{ApiError, Requester, Routes};
 use chronik_rest::client_of;
 use chronik_status::UserGroup;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::access_forms::{KINDS, PATH, exact_field, exact_value};
 use crate::form::{Form, bad, go_to};
@@ -80,7 +80,7 @@ fn refused_as_none<T>(response: Result<T, ClientError>) -> Result<Option<T>, Cli
     }
 }
 
-fn users_of(users: &ScramUsers, groups: &[UserGroup], own: &str, may_alter: bool) -> Markup {
+fn users_of(users: &ScramUsers, groups: &[UserGroup], own: &str, may_alter: bool) -> Html {
     let mut groups_of: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for group in groups {
         for user in group.members.iter().filter_map(|member| member.strip_prefix("User:")) {
@@ -119,7 +119,7 @@ fn users_of(users: &ScramUsers, groups: &[UserGroup], own: &str, may_alter: bool
     }
 }
 
-fn user_deletion(user: &str, is_own: bool) -> Markup {
+fn user_deletion(user: &str, is_own: bool) -> Html {
     let consequence = match is_own {
         true => {
             "This is your own user: your session will end, and you will not be able to authenticate again."
@@ -140,7 +140,7 @@ fn user_deletion(user: &str, is_own: bool) -> Markup {
     confirm("Delete", &consequence, form)
 }
 
-fn rules_of(acls: &[AclBinding], may_alter: bool) -> Markup {
+fn rules_of(acls: &[AclBinding], may_alter: bool) -> Html {
     html! {
         @if acls.is_empty() { p { "There are no ACLs." } }
         @else {
@@ -151,7 +151,7 @@ fn rules_of(acls: &[AclBinding], may_alter: bool) -> Markup {
     }
 }
 
-pub(crate) fn acl_table(acls: &[AclBinding], may_alter: bool) -> Markup {
+pub(crate) fn acl_table(acls: &[AclBinding], may_alter: bool) -> Html {
     html! {
         div.scroll {
             table.sortable #rules {
@@ -173,7 +173,7 @@ pub(crate) fn acl_table(acls: &[AclBinding], may_alter: bool) -> Markup {
     }
 }
 
-fn removal_of(acl: &AclBinding) -> Markup {
+fn removal_of(acl: &AclBinding) -> Html {
     let fields = [
         ("permission", acl.permission.code().to_string()),
         ("principal", acl.principal.clone()),
@@ -201,7 +201,7 @@ fn removal_of(acl: &AclBinding) -> Markup {
     confirm("Remove", &consequence, form)
 }
 
-fn new_rule() -> Markup {
+fn new_rule() -> Html {
     html! {
         details {
             summary { "New ACL" }

@@ -2,7 +2,7 @@
 
 use chronik_access::ResourceKind;
 use chronik_http::ApiError;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::form::{Form, bad};
 use crate::values::{from_hexadecimal, hexadecimal};
@@ -19,7 +19,7 @@ pub(crate) const KINDS: [(ResourceKind, &str); 4] = [
 
 /// Renders a hidden field for [`exact_value`]. Browsers change control characters, and [`Form`] trims whitespace, so
 /// such values are sent in hexadecimal.
-pub(crate) fn exact_field(name: &str, value: &str) -> Markup {
+pub(crate) fn exact_field(name: &str, value: &str) -> Html {
     html! {
         @if value.contains(char::is_control) || value.trim() != value {
             input type="hidden" name={ (name) "_hex" } value=(hexadecimal(value.as_bytes()));

@@ -7,7 +7,7 @@ use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::{ApiError, Requester, Routes};
 use chronik_rest::client_of;
 use chronik_status::count;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::scan::{AuditFields, AuditRow, AuditScan, Positions, scan};
 use crate::form::{Form, bad};
@@ -150,7 +150,7 @@ fn concerns(entry: &AuditFields, resource: &str) -> bool {
     is_it(&entry.resource) || words.any(|word| is_it(word) || is_part(word))
 }
 
-fn filter_form(query: &Form) -> Markup {
+fn filter_form(query: &Form) -> Html {
     let value = |name| query.text(name).unwrap_or_default();
     let choice = |name, options: &[&str]| {
         html! {
@@ -184,7 +184,7 @@ fn link(query: &Form, name: &str, value: &str) -> String {
     format!("{PATH}?{}", url.finish())
 }
 
-fn results(topic: &str, query: &Form, found: &AuditScan) -> Markup {
+fn results(topic: &str, query: &Form, found: &AuditScan) -> Html {
     let is_continued = query.text("before").is_some();
     html! {
         p role="status" {
@@ -219,7 +219,7 @@ fn results(topic: &str, query: &Form, found: &AuditScan) -> Markup {
     }
 }
 
-fn row(topic: &str, query: &Form, row: &AuditRow) -> Markup {
+fn row(topic: &str, query: &Form, row: &AuditRow) -> Html {
     let entry = &row.fields;
     let class = match entry.outcome.as_str() {
         "done" => "good",

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chronik_charts::{HistoryChart, Series, short};
 use chronik_status::bytes;
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 use crate::samples::{Rates, SAMPLE_INTERVAL};
 use crate::values::number;
@@ -49,7 +49,7 @@ pub(crate) fn milliseconds(value: f64) -> String {
 }
 
 /// Renders the charts of one node or of the cluster.
-pub(crate) fn traffic(timeline: &[(f64, Rates)], disk_title: &str) -> Markup {
+pub(crate) fn traffic(timeline: &[(f64, Rates)], disk_title: &str) -> Html {
     let line = |name: &str, value: fn(&Rates) -> Option<f64>| Series {
         name: name.to_owned(),
         points: timeline.iter().filter_map(|(age, rates)| Some((*age, value(rates)?))).collect(),
@@ -69,7 +69,7 @@ pub(crate) fn traffic(timeline: &[(f64, Rates)], disk_title: &str) -> Markup {
 }
 
 /// Renders series that are sampled every `interval`, with their peak in text.
-pub(crate) fn chart(title: &str, series: &[Series], unit: ChartUnit, interval: Duration) -> Markup {
+pub(crate) fn chart(title: &str, series: &[Series], unit: ChartUnit, interval: Duration) -> Html {
     // Points further apart than this have missing samples between them.
     let gap = interval.as_secs_f64() * 2.5;
     let is_bytes = unit == ChartUnit::BytesPerSecond;
@@ -87,7 +87,7 @@ pub(crate) fn chart(title: &str, series: &[Series], unit: ChartUnit, interval: D
                 span.peak { @if let Some(peak) = peak { "peak " (unit.format()(peak)) } @else { "no data yet" } }
             }
             // The chart escapes its input.
-            (PreEscaped(svg))
+            (Html::from_already_escaped(svg))
         }
     }
 }

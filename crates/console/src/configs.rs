@@ -2,14 +2,14 @@
 
 use chronik_client::protocol::messages::describe_configs::DescribeConfigsResourceResult as Config;
 use chronik_http::axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::form::{Form, go_to};
 use crate::page::prose;
 use crate::values::setting;
 
 /// Renders a value with its unit, and the number that is stored: `7 days (604800000)`.
-pub(crate) fn stated(name: &str, value: Option<&str>) -> Markup {
+pub(crate) fn stated(name: &str, value: Option<&str>) -> Html {
     let Some(value) = value.filter(|value| !value.is_empty()) else { return html! { strong { "unset" } } };
     let shown = setting(name, value);
     html! { strong { (shown) } @if shown != value { " (" (value) ")" } }
@@ -23,7 +23,7 @@ pub(crate) fn go_to_changed<'a>(path: &str, names: impl IntoIterator<Item = &'a 
 }
 
 /// States the values of the configs that the URL's query names as changed.
-pub(crate) fn changed_values(query: Option<&str>, configs: &[Config]) -> Markup {
+pub(crate) fn changed_values(query: Option<&str>, configs: &[Config]) -> Html {
     let query = Form::of_query(query.unwrap_or_default());
     let is_changed =
         |config: &&Config| !config.is_sensitive && query.all("changed").any(|name| *name == *config.name);
@@ -35,7 +35,7 @@ pub(crate) fn changed_values(query: Option<&str>, configs: &[Config]) -> Markup 
 }
 
 /// Renders the button that opens [`change_form`] for a config.
-pub(crate) fn edit_button(config: &Config) -> Markup {
+pub(crate) fn edit_button(config: &Config) -> Html {
     html! { button.link type="button" hidden data-edit=(config.name) { "Edit" span.unseen { " " (config.name) } } }
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn change_form(
     command: &str,
     hidden: &[(&str, &str)],
     configs: &[Config],
-) -> Markup {
+) -> Html {
     html! {
         details #change-config {
             summary { "Change a " (noun.to_lowercase()) }
@@ -94,7 +94,7 @@ pub(crate) struct ChangePreview<'a> {
 }
 
 impl ChangePreview<'_> {
-    pub(crate) fn render(&self) -> Markup {
+    pub(crate) fn render(&self) -> Html {
         html! {
             @for warning in self.warnings { p.at-risk role="alert" { (prose(warning)) "." } }
             @for loss in self.losses { p.error role="alert" { (loss) " Deleted records cannot be restored." } }

@@ -6,7 +6,7 @@ use chronik_http::axum::extract::Request;
 use chronik_http::axum::http::{StatusCode, Uri};
 use chronik_http::axum::middleware::Next;
 use chronik_http::axum::response::{IntoResponse, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::form::{Form, SubmittedForm};
 use crate::page::{prose, whole};
@@ -44,7 +44,7 @@ pub(crate) async fn keep_input(mut request: Request, next: Next) -> Response {
     page
 }
 
-fn form_again(form: &Form) -> Markup {
+fn form_again(form: &Form) -> Html {
     html! {
         h2 { "Your input" }
         form.fields.wide method="post" {
@@ -83,7 +83,7 @@ pub(crate) fn inline_message(error: &ApiError) -> String {
     access_remedy(error).map_or_else(|| message.clone(), |remedy| format!("{message} {remedy}"))
 }
 
-fn error_page(error: &ApiError, below: &Markup) -> Response {
+fn error_page(error: &ApiError, below: &Html) -> Response {
     let status = error.status();
     let body = error.body();
     let title = match status {

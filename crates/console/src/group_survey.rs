@@ -13,7 +13,7 @@ use chronik_client::{
 use chronik_http::Requester;
 use chronik_rest::client_of;
 use chronik_status::{count, duration};
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -88,16 +88,16 @@ fn record_count(start: Option<i64>, end: Option<i64>) -> i64 {
 }
 
 /// Renders the words before a lag that omits `unknown` partitions.
-pub(crate) fn qualifier(unknown: usize) -> Markup {
+pub(crate) fn qualifier(unknown: usize) -> Html {
     html! { @if unknown > 0 { small { "at least" } " " } }
 }
 
-impl Render for LagSum {
-    fn render(&self) -> Markup {
-        html! {
+impl ToHtml for LagSum {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(html! {
             @if let Some(records) = self.records { (qualifier(self.unknown)) (signed(records)) }
             @else { "unknown" }
-        }
+        });
     }
 }
 
@@ -167,7 +167,7 @@ impl GroupSurvey {
     }
 
     /// Renders what the survey omits, and its age if it is reused.
-    pub(crate) fn notes(&self) -> Markup {
+    pub(crate) fn notes(&self) -> Html {
         let age_ms = u64::try_from(self.taken.elapsed().as_millis()).unwrap_or(u64::MAX);
         html! {
             @for gap in &self.gaps { p.at-risk { (gap) } }
@@ -367,7 +367,11 @@ mod tests {
                 GroupDescription { offsets: commits.iter().map(offset).collect(), ..Default::default() };
             group.set_log_offsets(&log(40), &log(100));
             let lag = LagSum::in_topic(&group.offsets, 120);
-            assert_eq!((lag.render().0.as_str(), lag.uncommitted), (shown, uncommitted), "{commits:?}");
+            assert_eq!(
+                (lag.to_html().into_string().as_str(), lag.uncommitted),
+                (shown, uncommitted),
+                "{commits:?}"
+            );
         }
     }
 }

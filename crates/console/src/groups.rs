@@ -12,7 +12,7 @@ use chronik_access::{Operation as Right, ResourceKind};
 use chronik_http::axum::extract::State;
 use chronik_http::{Query, Requester, Routes};
 use chronik_status::{count, names};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use self::paths::{PATH, path_of};
@@ -122,7 +122,7 @@ fn topics_of<'a>(requester: &'a Requester, group: &'a GroupLag) -> impl Iterator
 }
 
 /// Renders a group's id, lag, records in partitions without a committed offset, state and members.
-fn cells(group: &GroupLag, lag: LagSum) -> Markup {
+fn cells(group: &GroupLag, lag: LagSum) -> Html {
     let state = &group.summary.state;
     html! {
         th scope="row" { a href=(path_of(&group.summary.group)) { (wrapping(&group.summary.group)) } }
@@ -136,7 +136,7 @@ fn cells(group: &GroupLag, lag: LagSum) -> Markup {
 }
 
 /// Renders the `most` groups with the largest lag.
-fn largest(mut groups: Vec<(&GroupLag, LagSum)>, most: usize) -> Markup {
+fn largest(mut groups: Vec<(&GroupLag, LagSum)>, most: usize) -> Html {
     groups.sort_by_key(|(_, lag)| Reverse(lag.rank()));
     html! {
         div.scroll {
@@ -149,7 +149,7 @@ fn largest(mut groups: Vec<(&GroupLag, LagSum)>, most: usize) -> Markup {
 }
 
 /// Renders the groups that are furthest behind.
-pub(crate) async fn furthest_behind(console: &Console, requester: &Requester, most: usize) -> Markup {
+pub(crate) async fn furthest_behind(console: &Console, requester: &Requester, most: usize) -> Html {
     let survey = console.group_survey(requester).await;
     let groups: Vec<_> = survey.groups(requester).map(|group| (group, group.total)).collect();
     let all = groups.len();
@@ -162,7 +162,7 @@ pub(crate) async fn furthest_behind(console: &Console, requester: &Requester, mo
 }
 
 /// Renders the groups that have committed offsets or assigned partitions in a topic, with their lag in it.
-pub(crate) async fn of_topic(console: &Console, requester: &Requester, topic: &str) -> Markup {
+pub(crate) async fn of_topic(console: &Console, requester: &Requester, topic: &str) -> Html {
     let survey = console.group_survey(requester).await;
     let in_topic =
         |group: &GroupLag| group.topics.iter().find(|(name, _)| name == topic).map(|(_, lag)| *lag);

@@ -1,7 +1,7 @@
 //! Renders the problems and the throughput of the cluster, or of one node.
 
 use chronik_status::{Advice, ClusterStatus, Problem, ProblemKind, Severity};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::charts::{bytes_per_second, per_second};
 use crate::page::prose;
@@ -9,7 +9,7 @@ use crate::reports::ClusterReport;
 use crate::samples::Rates;
 
 /// Renders this node's view of the cluster's problems, and those that only other nodes know, such as a full disk.
-pub(crate) fn cluster_problems(status: &ClusterStatus, report: &ClusterReport) -> Markup {
+pub(crate) fn cluster_problems(status: &ClusterStatus, report: &ClusterReport) -> Html {
     let others = report.nodes.iter().filter(|(id, _)| **id != status.node_id);
     let local = others
         .flat_map(|(_, node)| &node.status.problems)
@@ -37,7 +37,7 @@ pub(crate) fn cluster_problems(status: &ClusterStatus, report: &ClusterReport) -
 }
 
 /// Renders problems, worded as in `chronik cluster status`.
-pub(crate) fn problems(problems: &[&Problem], otherwise: &str) -> Markup {
+pub(crate) fn problems(problems: &[&Problem], otherwise: &str) -> Html {
     html! {
         @if problems.is_empty() {
             p.good role="status" { (otherwise) }
@@ -63,7 +63,7 @@ pub(crate) fn problems(problems: &[&Problem], otherwise: &str) -> Markup {
 }
 
 /// Renders the throughput tiles of the cluster or a node.
-pub(crate) fn rate_tiles(rates: Option<&Rates>) -> Markup {
+pub(crate) fn rate_tiles(rates: Option<&Rates>) -> Html {
     let shown = |text: fn(&Rates) -> String| rates.map_or("–".to_owned(), text);
     html! {
         div { dt { "Records in" } dd { (shown(|rates| per_second(rates.records_in))) } }

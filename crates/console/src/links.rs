@@ -8,7 +8,7 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::response::Response;
 use chronik_http::{AuditDetail, Path, Query, Requester, Routes};
 use chronik_status::{LinkDescription, count};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::form::go_to;
 use crate::operations::{direct_form, page};
@@ -46,7 +46,7 @@ async fn list(State(console): State<SharedConsole>, requester: Requester) -> Con
     ConsolePage::new(&requester, MenuSection::Links, "Links", body)
 }
 
-fn link_table(links: &[LinkDescription]) -> Markup {
+fn link_table(links: &[LinkDescription]) -> Html {
     html! {
         div.scroll { table {
             thead { tr { th { "Link" } th { "Source" } th { "State" } th.number { "Mirror topics" } th.number { "Promoted topics" } } }
@@ -91,7 +91,7 @@ async fn set_paused(console: &SharedConsole, name: &str, paused: bool) -> Audite
 }
 
 /// Renders the mark of a mirror topic. The link is named only to those who may describe the cluster.
-pub(crate) fn mirror_mark(requester: &Requester, link: &str) -> Markup {
+pub(crate) fn mirror_mark(requester: &Requester, link: &str) -> Html {
     html! {
         p role="note" {
             strong { "Mirror topic" }

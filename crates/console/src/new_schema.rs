@@ -9,7 +9,7 @@ use chronik_http::{ApiError, AuditDetail, Query, Requester, Routes};
 use chronik_schema_registry::{
     NewSchema, Reference, RegistryError, SchemaType, SubjectSchema, authorize_describe, truncated_name,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use crate::form::{Form, bad, go_to};
@@ -184,7 +184,7 @@ async fn render_outcome(
     ConsolePage::new(requester, MenuSection::Schemas, "New schema", body)
 }
 
-fn refusal(words: &[String]) -> Markup {
+fn refusal(words: &[String]) -> Html {
     html! {
         @if let Some((first, reasons)) = words.split_first() {
             div.error role="alert" {
@@ -195,7 +195,7 @@ fn refusal(words: &[String]) -> Markup {
     }
 }
 
-fn form_of(draft: &SchemaDraft, may_register: bool) -> Markup {
+fn form_of(draft: &SchemaDraft, may_register: bool) -> Html {
     html! {
         form.fields.wide method="post" action="/console/new-schema/check" {
             label { "Subject (orders-value for the values of the topic orders, orders-key for its keys) "

@@ -8,7 +8,7 @@ mod timeout;
 use chronik_http::axum::extract::State;
 use chronik_http::{Requester, Routes};
 use chronik_status::{ClusterStatus, count, duration};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::elements::{PATH, disk_usage, drain, may_move, percent, quorum_role, state};
 use crate::charts::{bytes_per_second, milliseconds, per_second};
@@ -73,7 +73,7 @@ async fn list(State(console): State<SharedConsole>, requester: Requester) -> Con
 }
 
 /// Renders each node's state, throughput and disk.
-pub(crate) fn load(status: &ClusterStatus, report: &ClusterReport) -> Markup {
+pub(crate) fn load(status: &ClusterStatus, report: &ClusterReport) -> Html {
     html! {
         div.scroll {
             table.sortable.unbroken {
@@ -103,12 +103,12 @@ pub(crate) fn load(status: &ClusterStatus, report: &ClusterReport) -> Markup {
 }
 
 /// Renders a sortable cell.
-fn figure(value: Option<f64>, format: fn(f64) -> String) -> Markup {
+fn figure(value: Option<f64>, format: fn(f64) -> String) -> Html {
     html! { td.number data-sort=(value.unwrap_or(-1.0)) { (value.map_or("–".to_owned(), format)) } }
 }
 
 /// Renders the balancing actions.
-fn balance(status: &ClusterStatus) -> Markup {
+fn balance(status: &ClusterStatus) -> Html {
     let (moving, misled) = (status.totals.reassigning, status.totals.not_led_by_preferred);
     html! {
         p.actions {

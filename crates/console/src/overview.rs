@@ -4,7 +4,7 @@ use chronik_access::{CLUSTER_NAME, Operation as Right, ResourceKind};
 use chronik_http::axum::extract::State;
 use chronik_http::{Requester, Routes};
 use chronik_status::{ClusterStatus, TopicSummary, bytes, duration};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::charts::{self, per_second};
 use crate::health::{cluster_problems, rate_tiles};
@@ -67,7 +67,7 @@ async fn report_and_topics(
     console: &Console,
     requester: &Requester,
     sees_cluster: bool,
-) -> (ClusterReport, Markup) {
+) -> (ClusterReport, Html) {
     let (node, rights) = (console.node.clone(), requester.rights.clone());
     let visible = move || node.topics(&|name| rights.sees(Right::Describe, ResourceKind::Topic, name));
     let mut topics = chronik_tasks::spawn_blocking(visible).await.unwrap_or_default();
@@ -99,7 +99,7 @@ fn ranked(topics: &[TopicSummary], report: &ClusterReport) -> Vec<(TopicSummary,
     rows.into_iter().take(ROWS).map(|(topic, activity)| (topic.clone(), activity)).collect()
 }
 
-fn topic_table(requester: &Requester, rows: &[(TopicSummary, TopicActivity)], all: usize) -> Markup {
+fn topic_table(requester: &Requester, rows: &[(TopicSummary, TopicActivity)], all: usize) -> Html {
     html! {
         @if rows.is_empty() { p.hint { "There are no topics, or none that you may describe." } }
         @else {
@@ -131,7 +131,7 @@ fn topic_table(requester: &Requester, rows: &[(TopicSummary, TopicActivity)], al
     }
 }
 
-fn tiles(status: &ClusterStatus, report: &ClusterReport, rates: Option<&Rates>) -> Markup {
+fn tiles(status: &ClusterStatus, report: &ClusterReport, rates: Option<&Rates>) -> Html {
     let totals = &status.totals;
     let live = status
         .brokers
@@ -153,7 +153,7 @@ fn tiles(status: &ClusterStatus, report: &ClusterReport, rates: Option<&Rates>) 
 }
 
 /// Names the nodes whose samples do not cover the whole of the charts.
-fn restarts(report: &ClusterReport) -> Markup {
+fn restarts(report: &ClusterReport) -> Html {
     let ages = || report.nodes.iter().filter_map(|(id, node)| Some((id, node.samples.first()?.0)));
     let oldest = ages().map(|(_, age)| age).max().unwrap_or(0);
     html! {

@@ -3,9 +3,9 @@
 use chronik_access::{CLUSTER_NAME, Operation as Right, ResourceKind};
 use chronik_client::ClientError;
 use chronik_http::axum::http::{HeaderValue, header};
-use chronik_http::axum::response::{Html, IntoResponse, Response};
+use chronik_http::axum::response::{Html as HtmlResponse, IntoResponse, Response};
 use chronik_http::{ApiError, Requester};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::assets;
 
@@ -60,7 +60,7 @@ pub(crate) struct ConsolePage {
     /// The menu entries that the user can open.
     menu: Vec<(MenuSection, &'static str, &'static str)>,
     pub(crate) user: Option<String>,
-    pub(crate) body: Markup,
+    pub(crate) body: Html,
 }
 
 impl ConsolePage {
@@ -68,7 +68,7 @@ impl ConsolePage {
         requester: &Requester,
         section: MenuSection,
         title: impl Into<String>,
-        body: Markup,
+        body: Html,
     ) -> Self {
         let name = requester.principal.name();
         let user = (name != "ANONYMOUS").then(|| name.to_owned());
@@ -104,12 +104,12 @@ impl IntoResponse for ConsolePage {
 }
 
 /// Renders a document with the console's style and scripts.
-pub(crate) fn whole(title: &str, content: &Markup) -> Response {
+pub(crate) fn whole(title: &str, content: &Html) -> Response {
     whole_with_head(title, &html! {}, content)
 }
 
 /// Like [`whole`], with further elements in the document's head.
-pub(crate) fn whole_with_head(title: &str, head: &Markup, content: &Markup) -> Response {
+pub(crate) fn whole_with_head(title: &str, head: &Html, content: &Html) -> Response {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -129,7 +129,7 @@ pub(crate) fn whole_with_head(title: &str, head: &Markup, content: &Markup) -> R
             }
         }
     };
-    let mut response = Html(page.into_string()).into_response();
+    let mut response = HtmlResponse(page.into_string()).into_response();
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
     headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("same-origin"));
@@ -137,7 +137,7 @@ pub(crate) fn whole_with_head(title: &str, head: &Markup, content: &Markup) -> R
 }
 
 /// Renders the equivalent CLI command. A script adds a copy button.
-pub(crate) fn command(command: &str) -> Markup {
+pub(crate) fn command(command: &str) -> Html {
     html! { p.actions { code.command { (command) } } }
 }
 
@@ -155,7 +155,7 @@ fn is_complete_command(code: &str) -> bool {
 }
 
 /// Renders a message in which backticks mark code. A script adds a copy button to complete commands.
-pub(crate) fn prose(text: &str) -> Markup {
+pub(crate) fn prose(text: &str) -> Html {
     let is_balanced = text.matches('`').count().is_multiple_of(2);
     html! {
         @if is_balanced {
@@ -169,7 +169,7 @@ pub(crate) fn prose(text: &str) -> Markup {
 }
 
 /// Renders a name or a list in a table. A long one wraps, so that it pushes no column out of view.
-pub(crate) fn wrapping(text: impl ToString) -> Markup {
+pub(crate) fn wrapping(text: impl ToString) -> Html {
     /// The length of a UUID in Kafka's notation.
     const UNBROKEN_CHARACTERS: usize = 22;
     let text = text.to_string();
@@ -177,12 +177,12 @@ pub(crate) fn wrapping(text: impl ToString) -> Markup {
 }
 
 /// Renders an error inside a page or form.
-pub(crate) fn error(message: &str) -> Markup {
+pub(crate) fn error(message: &str) -> Html {
     html! { p.error role="alert" { (prose(message)) } }
 }
 
 /// Hides a destructive form behind a first click, and states its consequence in the future tense.
-pub(crate) fn confirm(summary: &str, consequence: &str, form: Markup) -> Markup {
+pub(crate) fn confirm(summary: &str, consequence: &str, form: Html) -> Html {
     html! {
         details.confirm {
             summary { (summary) }

@@ -1,6 +1,6 @@
 //! Pagination and sorting of long lists.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use crate::values::number;
@@ -23,7 +23,7 @@ impl ListWindow {
     }
 
     /// Renders links to the other pages. `query` is the rest of the URL's query, with a trailing `&`.
-    pub(crate) fn links(&self, query: &str, all: usize) -> Markup {
+    pub(crate) fn links(&self, query: &str, all: usize) -> Html {
         let to = |from: usize| format!("?{query}from={from}");
         let from = self.from.min(all);
         let end = from.saturating_add(ROWS).min(all);
@@ -68,13 +68,13 @@ impl Sort {
     }
 
     /// Renders a hidden field that keeps this order in a filter form.
-    pub(crate) fn field(&self) -> Markup {
+    pub(crate) fn field(&self) -> Html {
         html! { @if !self.0.is_empty() { input type="hidden" name="sort" value=(self.0); } }
     }
 
     /// Renders a column heading that sorts by it; numbers are sorted in descending order first. `query` is the rest of
     /// the URL's query, with a trailing `&`.
-    pub(crate) fn heading(&self, query: &str, column: &str, label: &str, is_number: bool) -> Markup {
+    pub(crate) fn heading(&self, query: &str, column: &str, label: &str, is_number: bool) -> Html {
         let is_descending = (self.column() == column).then(|| self.0.starts_with('-'));
         let sign = if is_descending.map_or(is_number, |is_descending| !is_descending) { "-" } else { "" };
         let order = is_descending.map(|is_descending| if is_descending { "descending" } else { "ascending" });

@@ -4,7 +4,7 @@ use chronik_access::{EntityKind, QuotaEntity, QuotaKey, Quotas};
 use chronik_http::axum::response::Response;
 use chronik_http::{ApiError, Requester, Routes};
 use chronik_rest::client_of;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::access_forms::PATH;
 use crate::form::{Form, bad, go_to};
@@ -40,7 +40,7 @@ fn field_of(kind: EntityKind) -> (&'static str, &'static str) {
     }
 }
 
-pub(crate) fn section(quotas: &[(QuotaEntity, Quotas)], may_alter: bool) -> Markup {
+pub(crate) fn section(quotas: &[(QuotaEntity, Quotas)], may_alter: bool) -> Html {
     html! {
         @if quotas.is_empty() { p { "No quotas are set." } }
         @else {
@@ -84,7 +84,7 @@ fn amount(key: QuotaKey, limit: f64) -> String {
     if is_byte_rate(key) { setting(key.name(), &limit.to_string()) } else { limit.to_string() }
 }
 
-fn removal_of(entity: &QuotaEntity, key: QuotaKey) -> Markup {
+fn removal_of(entity: &QuotaEntity, key: QuotaKey) -> Html {
     let form = html! {
         form method="post" action="/console/access/quotas" {
             @for (kind, name) in entity { input type="hidden" name=(field_of(*kind).0) value=(name.as_deref().unwrap_or(ALL)); }
@@ -100,7 +100,7 @@ fn removal_of(entity: &QuotaEntity, key: QuotaKey) -> Markup {
     confirm("Remove", &consequence, form)
 }
 
-fn new_quota() -> Markup {
+fn new_quota() -> Html {
     html! {
         details {
             summary { "Add or change a quota" }

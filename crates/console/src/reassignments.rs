@@ -11,7 +11,7 @@ use chronik_placement::{
     ClusterLayout, Move, Ongoing, alter, elect_preferred, listed, ongoing, set_cordoned, summary,
 };
 use chronik_rest::client_of;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::form::{Form, bad, go_to};
 use crate::operations::{page, page_form};
@@ -161,7 +161,7 @@ async fn show(requester: Requester, RawQuery(query): RawQuery) -> Result<Console
 }
 
 /// Renders the form that plans the reassignment of a topic, filled in with `chosen`.
-pub(crate) fn topic_form(topic: &str, nodes: &[MetadataResponseBroker], chosen: &Form) -> Markup {
+pub(crate) fn topic_form(topic: &str, nodes: &[MetadataResponseBroker], chosen: &Form) -> Html {
     let is_chosen = |node: NodeId| chosen.all("onto").any(|one| one.parse() == Ok(node));
     html! {
         form.fields method="get" action=(PATH) {
@@ -179,7 +179,7 @@ pub(crate) fn topic_form(topic: &str, nodes: &[MetadataResponseBroker], chosen: 
     }
 }
 
-fn preview_of(plan: &ReassignmentForm, moves: &[Move], part: ListWindow, may_alter: bool) -> Markup {
+fn preview_of(plan: &ReassignmentForm, moves: &[Move], part: ListWindow, may_alter: bool) -> Html {
     let query: String = form_urlencoded::Serializer::new(String::new()).extend_pairs(plan.fields()).finish();
     html! {
         @if moves.is_empty() { p.good role="status" { "No partitions need to be reassigned." } }
@@ -207,7 +207,7 @@ fn preview_of(plan: &ReassignmentForm, moves: &[Move], part: ListWindow, may_alt
     }
 }
 
-fn moving_now(moving: &Ongoing, may_alter: bool) -> Markup {
+fn moving_now(moving: &Ongoing, may_alter: bool) -> Html {
     html! {
         @if moving.is_empty() { p { "No reassignments are in progress." } }
         @else {
@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn cancelling_needs_confirmation() {
         let moving: Ongoing = [(("orders".to_owned(), 0), Default::default())].into();
-        let page = moving_now(&moving, true).0;
+        let page = moving_now(&moving, true).into_string();
         let (before, _) = page.split_once("/console/moves/stop").unwrap();
         assert!(before.contains("<details class=\"confirm\">") && !before.contains("</details>"), "{page}");
     }

@@ -30,7 +30,7 @@ use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::{InProgress, Path, Requester, Routes};
 use chronik_rest::client_of;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::filter::RecordFilter;
 use self::find::TopicAccess;
@@ -107,7 +107,7 @@ async fn show(
                 true => {
                     hints::for_no_matches(&access, &form, query.partitions.clone()).await.unwrap_or_default()
                 }
-                false => Markup::default(),
+                false => Html::default(),
             };
             (StatusCode::OK, results.render(&hints))
         }
@@ -121,7 +121,7 @@ async fn show(
     Ok((status, page).into_response())
 }
 
-fn query_form(topic: &str, form: &Form, is_valid: bool) -> Markup {
+fn query_form(topic: &str, form: &Form, is_valid: bool) -> Html {
     let starts = [("newest", "newest"), ("oldest", "oldest"), ("time", "a time"), ("offset", "an offset")];
     let limit = form.number("limit").ok().flatten().unwrap_or(RECORDS).clamp(1, RECORDS_MAX);
     let limits = std::collections::BTreeSet::from([RECORDS, 100, RECORDS_MAX, limit]);

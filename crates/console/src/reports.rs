@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_base::{CallError, NodeId};
 use chronik_status::ClusterStatus;
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
@@ -185,7 +185,7 @@ impl ClusterReport {
     }
 
     /// Names the nodes that the figures omit.
-    pub(crate) fn missing_note(&self) -> Markup {
+    pub(crate) fn missing_note(&self) -> Html {
         html! {
             @for (id, reason) in &self.missing {
                 p.at-risk.missing { "Node " (id) " " (reason) ", so its traffic and disk are omitted." }
@@ -202,12 +202,12 @@ pub(crate) struct TopicThroughput {
     pub(crate) missing: Vec<NodeId>,
 }
 
-impl Render for TopicThroughput {
-    fn render(&self) -> Markup {
-        html! {
+impl ToHtml for TopicThroughput {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(html! {
             (self.records_per_second.map_or("–".to_owned(), per_second))
             @for id in &self.missing { " " small { "without node " (id) } }
-        }
+        });
     }
 }
 

@@ -11,7 +11,7 @@ use chronik_schema_registry::{
     Reference, SchemaSelector, SchemaType, SoftDeleted, Subject, SubjectVersion, authorize_describe,
     truncated_name,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use similar::{ChangeTag, TextDiff};
 
 use crate::form::{Form, bad, go_to};
@@ -47,7 +47,7 @@ pub(crate) fn path_of(subject: &str) -> String {
 }
 
 /// Renders a subject's name, as a link unless the URL would be too long.
-fn link(subject: &str) -> Markup {
+fn link(subject: &str) -> Html {
     let path = (subject.len() <= URL_BYTES_MAX).then(|| path_of(subject));
     html! {
         @match path.filter(|path| path.len() <= URL_BYTES_MAX) {
@@ -66,7 +66,7 @@ pub(crate) fn type_name(kind: SchemaType) -> &'static str {
 }
 
 /// Renders the latest schemas of a topic's values and keys.
-pub(crate) async fn of_topic(console: &Console, requester: &Requester, topic: &str) -> Markup {
+pub(crate) async fn of_topic(console: &Console, requester: &Requester, topic: &str) -> Html {
     let row = async |title: &str, subject: String| {
         let latest = console.registry.schema_for(requester, &subject, SchemaSelector::Latest).await;
         html! {
@@ -227,7 +227,7 @@ async fn show(
     Ok(ConsolePage::new(&requester, MenuSection::Schemas, truncated_name(&name), body))
 }
 
-fn deleted_versions(deleted: &SoftDeleted, may_delete: bool, is_whole_subject: bool) -> Markup {
+fn deleted_versions(deleted: &SoftDeleted, may_delete: bool, is_whole_subject: bool) -> Html {
     let SoftDeleted { subject, versions, .. } = deleted;
     html! {
         h2 { "Soft-deleted versions" }
@@ -248,7 +248,7 @@ fn deleted_versions(deleted: &SoftDeleted, may_delete: bool, is_whole_subject: b
 }
 
 /// Renders the form that deletes a version, or the whole subject.
-fn deletion(subject: &str, version: Option<i32>, is_permanent: bool) -> Markup {
+fn deletion(subject: &str, version: Option<i32>, is_permanent: bool) -> Html {
     let what = version.map_or("the subject".to_owned(), |version| format!("version {version}"));
     let (summary, verb, consequence) = match is_permanent {
         true => (
@@ -326,7 +326,7 @@ fn newest_that_fit(versions: &[SubjectVersion]) -> usize {
     fit.count().max(2)
 }
 
-fn references(references: &[Reference]) -> Markup {
+fn references(references: &[Reference]) -> Html {
     html! {
         @if !references.is_empty() {
             p.hint {
@@ -341,7 +341,7 @@ fn references(references: &[Reference]) -> Markup {
 }
 
 /// Renders the changed lines with some context. After the deadline, the diff may not be minimal.
-pub(crate) fn difference(before: &SubjectVersion, after: &str, deadline: Instant) -> Markup {
+pub(crate) fn difference(before: &SubjectVersion, after: &str, deadline: Instant) -> Html {
     let (old, new) = (readable(before.text.as_bytes()).1, readable(after.as_bytes()).1);
     let difference = TextDiff::configure().deadline(deadline).diff_lines(&*old, &*new);
     let groups = difference.grouped_ops(3);

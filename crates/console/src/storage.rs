@@ -5,7 +5,7 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::http::StatusCode;
 use chronik_http::{ApiError, Requester, Routes};
 use chronik_status::{RemoteStatus, bytes, duration};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::operations::page;
 use crate::page::{ConsolePage, MenuSection, PageError, command, may_with_topic, prose, wrapping};
@@ -48,7 +48,7 @@ async fn show(State(console): State<SharedConsole>, requester: Requester) -> Res
     Ok(ConsolePage::new(&requester, MenuSection::Storage, "Tiered storage", body))
 }
 
-fn summary(status: &RemoteStatus, url: &str) -> Markup {
+fn summary(status: &RemoteStatus, url: &str) -> Html {
     let is_replica = status.nodes.iter().any(|node| node.follows.is_some());
     html! {
         p {
@@ -61,7 +61,7 @@ fn summary(status: &RemoteStatus, url: &str) -> Markup {
     }
 }
 
-fn topics(status: &RemoteStatus) -> Markup {
+fn topics(status: &RemoteStatus) -> Html {
     html! {
         h2 { "Topics" }
         @if status.logs.is_empty() { p { "No topic has " code { "remote.storage.enable=true" } ", or their leaders are unavailable." } }
@@ -94,7 +94,7 @@ fn topics(status: &RemoteStatus) -> Markup {
     }
 }
 
-fn history(status: &RemoteStatus) -> Markup {
+fn history(status: &RemoteStatus) -> Html {
     html! {
         @if let Some(delay_ms) = status.deletion_delay_ms {
             h2 { "Deleted topics" }
@@ -116,7 +116,7 @@ fn history(status: &RemoteStatus) -> Markup {
     }
 }
 
-fn nodes(status: &RemoteStatus) -> Markup {
+fn nodes(status: &RemoteStatus) -> Html {
     html! {
         h2 { "Requests" }
         div.scroll {

@@ -14,7 +14,7 @@ use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::response::Response;
 use chronik_http::{ApiError, Path, Query, Requester, Routes};
 use chronik_rest::client_of;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use self::configs::TopicConfigs;
@@ -115,7 +115,8 @@ async fn show(
             Some(Err(error)) => { (page::error(&error.to_string())) }
             None => { p { "You are not authorized to view the configs: that needs DescribeConfigs on the topic." } }
         }
-        @if !changes.0.is_empty() { h2 { "Manage" } (changes) }
+        @let changes = changes.into_string();
+        @if !changes.is_empty() { h2 { "Manage" } (Html::from_already_escaped(changes)) }
     };
     Ok(ConsolePage::new(&requester, MenuSection::Topics, &topic, body))
 }
@@ -125,7 +126,7 @@ fn tiles(
     sees_size: bool,
     throughput: &TopicThroughput,
     retention: Option<&str>,
-) -> Markup {
+) -> Html {
     let partitions = table.partitions.len();
     let records: i64 = table.offsets.values().map(|(start, end)| end - start).sum();
     let offline = table.partitions.iter().filter(|one| one.leader_id < 0).count();
@@ -157,7 +158,7 @@ fn tiles(
 }
 
 /// Renders the ACLs that match a topic by its name, a prefix or the wildcard.
-async fn acls_of(requester: &Requester, client: &Client, topic: &str) -> Markup {
+async fn acls_of(requester: &Requester, client: &Client, topic: &str) -> Html {
     if !page::sees_cluster(requester, Right::Describe) {
         return html! { p { "You are not authorized to view ACLs: that needs Describe on the cluster." } };
     }
@@ -181,7 +182,7 @@ fn changes(
     partitions: usize,
     can_be_emptied: bool,
     is_linked: bool,
-) -> Markup {
+) -> Html {
     let base = format!("/console/topics/{topic}");
     let destructive = |action: &str, verb: &str| {
         html! {

@@ -10,7 +10,7 @@ use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::{Query, Requester, Routes};
 use chronik_rest::client_of;
 use chronik_status::{TopicSummary, count};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use crate::configs::{ChangePreview, go_to_changed, stated};
@@ -101,7 +101,7 @@ fn table_of(
     sizes: Option<&HashMap<String, TopicSize>>,
     sort: &Sort,
     query: &str,
-) -> Markup {
+) -> Html {
     let heading = |column, label, is_number| sort.heading(query, column, label, is_number);
     let link = |topic: &str, path: &str, label: &str| {
         html! {
@@ -142,7 +142,7 @@ fn table_of(
 }
 
 /// Renders whether a topic has offline or under-replicated partitions.
-fn state(topic: &TopicSummary) -> Markup {
+fn state(topic: &TopicSummary) -> Html {
     html! {
         @if topic.offline > 0 { span.failing { (topic.offline) " offline" } }
         @else if topic.under_replicated > 0 { span.at-risk { (topic.under_replicated) " under-replicated" } }
@@ -150,7 +150,7 @@ fn state(topic: &TopicSummary) -> Markup {
     }
 }
 
-fn new_topic() -> Markup {
+fn new_topic() -> Html {
     html! {
         details {
             summary { "New topic" }
@@ -206,7 +206,7 @@ async fn create(requester: Requester, form: Form) -> Result<Response, PageError>
     Ok(go_to_changed(&format!("{PATH}/{name}"), unstated))
 }
 
-fn confirmation(form: &Form, configs: &[(String, String)], warnings: &[String]) -> Markup {
+fn confirmation(form: &Form, configs: &[(String, String)], warnings: &[String]) -> Html {
     let fields = ["name", "partitions", "replicas", "retention", "configs"]
         .map(|name| (name, form.raw(name).unwrap_or_default()));
     let preview =

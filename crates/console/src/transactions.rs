@@ -5,7 +5,7 @@ use chronik_client::{TransactionDescription, TransactionSummary};
 use chronik_http::axum::response::Response;
 use chronik_http::{Requester, Routes};
 use chronik_rest::client_of;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::form::{Form, go_to};
 use crate::operations::{page, page_form};
@@ -93,7 +93,7 @@ async fn list(requester: Requester) -> Result<ConsolePage, PageError> {
     Ok(ConsolePage::new(&requester, MenuSection::Transactions, "Transactions", body))
 }
 
-fn abort_form(id: &str) -> Markup {
+fn abort_form(id: &str) -> Html {
     let form = html! {
         form method="post" action="/console/transactions/abort" {
             input type="hidden" name="id" value=(id);

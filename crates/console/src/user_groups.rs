@@ -5,7 +5,7 @@ use chronik_http::axum::Extension;
 use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::{AuditDetail, HttpPeer, Requester, Routes};
 use chronik_status::{AclExplainRequest, AclExplanation, UserGroup, UserGroupChanges};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::access_forms::{KINDS, PATH, exact_field, exact_value};
 use crate::failure::inline_message;
@@ -33,7 +33,7 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
 }
 
 /// Renders the groups and their forms.
-pub(crate) fn section(groups: &[UserGroup], may_alter: bool) -> Markup {
+pub(crate) fn section(groups: &[UserGroup], may_alter: bool) -> Html {
     html! {
         @if groups.is_empty() { p { "There are no local groups. An ACL for " code { "Group:NAME" } " applies to the members of a group." } }
         @else {
@@ -54,7 +54,7 @@ pub(crate) fn section(groups: &[UserGroup], may_alter: bool) -> Markup {
     }
 }
 
-fn members(all: &[String]) -> Markup {
+fn members(all: &[String]) -> Html {
     let (shown, others) = all.split_at(all.len().min(MEMBERS_SHOWN_MAX));
     html! {
         (wrapping(shown.join(", ")))
@@ -62,7 +62,7 @@ fn members(all: &[String]) -> Markup {
     }
 }
 
-fn deletion(name: &str) -> Markup {
+fn deletion(name: &str) -> Html {
     let form = html! {
         form method="post" action=(DELETE_PATH) { (exact_field("group", name)) button.danger { "Delete " (name) } }
     };
@@ -72,7 +72,7 @@ fn deletion(name: &str) -> Markup {
     confirm("Delete", &consequence, form)
 }
 
-fn member_form(summary: &str, path: &str, verb: &str, button: &str) -> Markup {
+fn member_form(summary: &str, path: &str, verb: &str, button: &str) -> Html {
     html! {
         details {
             summary { (summary) }
@@ -127,7 +127,7 @@ async fn delete_group(
 }
 
 /// Renders the form for an explanation, with the values of `form`.
-pub(crate) fn explain_form(requester: &Requester, form: &Form) -> Markup {
+pub(crate) fn explain_form(requester: &Requester, form: &Form) -> Html {
     let own = requester.principal.to_string();
     let rights = Right::ALL.iter().filter(|right| **right != Right::Everything);
     html! {
@@ -183,7 +183,7 @@ async fn explain(
     ConsolePage::new(&requester, MenuSection::Access, "Explain access", body)
 }
 
-fn decision(explanation: &AclExplanation) -> Markup {
+fn decision(explanation: &AclExplanation) -> Html {
     html! {
         p role="status" {
             @if explanation.allowed { strong.good { "Allowed" } } @else { strong.failing { "Denied" } }

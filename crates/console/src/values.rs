@@ -6,7 +6,7 @@ use chronik_base::units;
 use chronik_client::timestamp;
 use chronik_config::{TypedValue, readable_value, typed_value};
 use chronik_http::ApiError;
-use maud::{Markup, html};
+use maud::{Html, html};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -100,7 +100,7 @@ pub(crate) fn setting_from(name: &str, text: &str) -> Result<TypedValue, ApiErro
 }
 
 /// Renders a time in UTC. A script adds the local time.
-pub(crate) fn time_of(ms: i64) -> Markup {
+pub(crate) fn time_of(ms: i64) -> Html {
     html! {
         @if let Some(text) = utc(ms) {
             time datetime=(text.replace(' ', "T")) { (text.replace('Z', " UTC")) }

@@ -112,7 +112,7 @@ impl LeaseBalance {
         let limit = if total > limit / 16 { limit - limit / 4 } else { limit };
         let grow = |all: usize| all.checked_add(more).filter(|all| *all <= limit);
         let has_room =
-            more == 0 || self.pool.reserved.fetch_update(Ordering::SeqCst, Ordering::SeqCst, grow).is_ok();
+            more == 0 || self.pool.reserved.try_update(Ordering::SeqCst, Ordering::SeqCst, grow).is_ok();
         self.reserved += if has_room { more } else { 0 };
         has_room
     }

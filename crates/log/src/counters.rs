@@ -38,5 +38,5 @@ pub(crate) fn count(counter: &AtomicU64, by: u64) {
 
 /// Decrements a counter, saturating at zero.
 pub(crate) fn uncount(counter: &AtomicU64, by: u64) {
-    let _ = counter.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| Some(n.saturating_sub(by)));
+    let _ = counter.try_update(Ordering::Relaxed, Ordering::Relaxed, |n| Some(n.saturating_sub(by)));
 }

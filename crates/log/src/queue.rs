@@ -340,7 +340,7 @@ impl<P> JournalQueue<P> {
         let waiting = group.batch_bytes + headers;
         // Saturate at zero, because definitions are not counted when queued.
         let _ =
-            self.bytes.fetch_update(Ordering::SeqCst, Ordering::Relaxed, |b| Some(b.saturating_sub(waiting)));
+            self.bytes.try_update(Ordering::SeqCst, Ordering::Relaxed, |b| Some(b.saturating_sub(waiting)));
     }
 
     /// Rolls to the next journal file for subsequent entries. Returns its number.

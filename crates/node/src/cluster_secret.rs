@@ -169,7 +169,7 @@ pub(crate) async fn keep_current(
     peers: Peers,
 ) -> Infallible {
     if config.cluster_secret_file.is_none() && certificates.is_none() {
-        return std::future::pending().await;
+        std::future::pending::<()>().await;
     }
     let (config, certificates) = (Arc::new(config), certificates.map(Arc::new));
     let mut last = Ok(Vec::new());

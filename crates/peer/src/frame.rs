@@ -305,7 +305,7 @@ mod tests {
     fn the_start_is_judged_before_the_header_is_whole() {
         assert_eq!(PeerFrameHeader::check_start(&[]), Ok(()));
         assert_eq!(PeerFrameHeader::check_start(&[0xC7, b'C']), Ok(()));
-        assert_eq!(PeerFrameHeader::check_start(b"HT"), Err(FrameError::Magic([b'H', b'T', b'H', b'K'])));
+        assert_eq!(PeerFrameHeader::check_start(b"HT"), Err(FrameError::Magic(*b"HTHK")));
         assert_eq!(PeerFrameHeader::check_start(&[0xC7, b'C', b'H', b'K', 9]), Err(FrameError::Version(9)));
     }
 }

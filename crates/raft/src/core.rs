@@ -10,7 +10,9 @@ use chronik_base::NodeId;
 use chronik_base::sync::Mutex;
 use chronik_meta::Image;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderRequest, VoteRequest,
+};
 use openraft::{EntryPayload, Instant as _, ServerState};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -18,7 +20,7 @@ use tokio::time::{Instant, timeout};
 use crate::blocking_work::blocking;
 use crate::leadership::Leadership;
 use crate::machine::{MachineShared, Raft};
-use crate::messages::{PreVote, PreVoteResponse, RaftMessage, SnapshotPiece, kind};
+use crate::messages::{PreVote, PreVoteResponse, RaftAppendResponse, RaftMessage, SnapshotPiece, kind};
 use crate::network::RaftLinks;
 use crate::options::Timing;
 use crate::reversion::{contradicts, era_of};
@@ -144,7 +146,8 @@ impl Core {
         match kind {
             kind::VOTE | kind::TRANSFER_VOTE => {
                 let mut request = VoteRequest::decode(payload).map_err(unreadable)?;
-                request.leadership_transfer = kind == kind::TRANSFER_VOTE;
+                // The message does not name the leader that hands over, so it counts as from the current one.
+                request.leadership_transfer_from = self.log.vote().filter(|_| kind == kind::TRANSFER_VOTE);
                 self.check_era(from, &request.vote)?;
                 if !self.is_electable(request.last_log_id) {
                     return Err(self.diverged_text());
@@ -250,7 +253,14 @@ impl Core {
         }
         let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
         self.check_leader(from, &request.vote, ids)?;
-        Ok(self.raft.append_entries(request).await.map_err(|error| error.to_string())?.encode())
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let response = match self.raft.append_entries(request).await.map_err(|error| error.to_string())? {
+            Ok(accepted) if accepted == last => RaftAppendResponse::Success,
+            Ok(accepted) => RaftAppendResponse::PartialSuccess(accepted),
+            Err(AppendError::Conflict { log_id: _, hint: _ }) => RaftAppendResponse::Conflict,
+            Err(AppendError::HigherVote(vote)) => RaftAppendResponse::HigherVote(vote),
+        };
+        Ok(response.encode())
     }
 
     async fn on_piece(&self, from: NodeId, piece: SnapshotPiece) -> Result<Bytes, String> {

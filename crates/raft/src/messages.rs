@@ -3,8 +3,7 @@
 use bytes::{BufMut, Bytes};
 use chronik_meta::CodecError;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 
 use crate::codec::{
@@ -109,7 +108,18 @@ impl RaftMessage for AppendEntriesRequest<TypeConfig> {
     }
 }
 
-impl RaftMessage for AppendEntriesResponse<TypeConfig> {
+/// The response to entries. Its log ids are those of the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RaftAppendResponse {
+    Success,
+    /// The follower has accepted the entries up to this one.
+    PartialSuccess(Option<LogId>),
+    /// The follower lacks the entry before the first.
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl RaftMessage for RaftAppendResponse {
     fn encode(&self) -> Bytes {
         let mut out = begin(32);
         match self {
@@ -339,10 +349,10 @@ mod tests {
             leader_commit: None,
             entries,
         });
-        check(&AppendEntriesResponse::<TypeConfig>::Success);
-        check(&AppendEntriesResponse::PartialSuccess(Some(log_id(7))));
-        check(&AppendEntriesResponse::<TypeConfig>::Conflict);
-        check(&AppendEntriesResponse::HigherVote(vote));
+        check(&RaftAppendResponse::Success);
+        check(&RaftAppendResponse::PartialSuccess(Some(log_id(7))));
+        check(&RaftAppendResponse::Conflict);
+        check(&RaftAppendResponse::HigherVote(vote));
         let bytes = Bytes::from_static(b"a piece");
         check(&SnapshotPiece { vote, meta: meta(), position: 1 << 40, length: 1 << 41, crc: 9, bytes });
         check(&SnapshotResponse { vote });
@@ -359,7 +369,7 @@ mod tests {
             let _ = VoteRequest::decode(bytes.clone());
             let _ = VoteResponse::decode(bytes.clone());
             let _ = AppendEntriesRequest::<TypeConfig>::decode(bytes.clone());
-            let _ = AppendEntriesResponse::<TypeConfig>::decode(bytes.clone());
+            let _ = RaftAppendResponse::decode(bytes.clone());
             let _ = SnapshotPiece::decode(bytes.clone());
             let _ = PreVote::decode(bytes.clone());
             let _ = EntryBytes(bytes).content();

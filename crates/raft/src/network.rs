@@ -13,13 +13,13 @@ use chronik_files::Host;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use crate::blocking_work::blocking;
-use crate::messages::{PreVote, PreVoteResponse, RaftMessage, SnapshotPiece, kind};
+use crate::messages::{PreVote, PreVoteResponse, RaftAppendResponse, RaftMessage, SnapshotPiece, kind};
 use crate::reversion::adoptable;
 use crate::storage::RaftLogShared;
 use crate::types::{Snapshot, SnapshotImage, TypeConfig, Vote, node_id};
@@ -107,16 +107,29 @@ impl RaftNetworkV2<TypeConfig> for RaftLink {
         &mut self,
         mut rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         // A voter that was restored from an old copy can elect a leader that has heard of a commit, but lacks the entry.
         // Followers would apply that leader's own entries up to the same index, although they are not committed.
         rpc.leader_commit = rpc.leader_commit.filter(|id| self.log.has(*id));
         let response = self.call(kind::APPEND, rpc.encode(), APPEND_TIMEOUT.max(option.hard_ttl())).await;
         Ok(match response.map_err(unreachable)? {
-            AppendEntriesResponse::HigherVote(vote) => {
-                AppendEntriesResponse::HigherVote(adoptable(vote, rpc.vote, self.target))
+            RaftAppendResponse::Success => {
+                Ok(rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id))
             }
-            response => response,
+            RaftAppendResponse::PartialSuccess(last) => Ok(last),
+            RaftAppendResponse::Conflict => {
+                let invalid = || CallError::Refused {
+                    node: node_id(self.target),
+                    problem: "it reported a conflict before the first entry".to_owned(),
+                };
+                Err(AppendError::Conflict {
+                    log_id: rpc.prev_log_id.ok_or_else(|| unreachable(invalid()))?,
+                    hint: None,
+                })
+            }
+            RaftAppendResponse::HigherVote(vote) => {
+                Err(AppendError::HigherVote(adoptable(vote, rpc.vote, self.target)))
+            }
         })
     }
 
@@ -129,7 +142,7 @@ impl RaftNetworkV2<TypeConfig> for RaftLink {
             let vote = adoptable(response.vote, rpc.vote, self.target);
             VoteResponse::new(vote, response.last_log_id, response.vote_granted)
         };
-        if rpc.leadership_transfer {
+        if rpc.leadership_transfer_from.is_some() {
             match self.call(kind::TRANSFER_VOTE, rpc.encode(), option.hard_ttl()).await {
                 // Earlier versions know only the plain request.
                 Err(CallError::Refused { .. }) => {}

@@ -330,7 +330,7 @@ fn library_config(timing: &Timing) -> Config {
         enable_leader_restore: Some(false),
         // A follower that was restored or wiped is sent everything again.
         allow_log_reversion: Some(true),
-        backoff: "20ms 40ms ...200ms".to_owned(),
+        backoff: Some("20ms 40ms ...200ms".to_owned()),
         max_payload_entries: 1000,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: KEEP_ENTRIES.get(),

@@ -51,8 +51,8 @@ mod tests {
         #[derive(Debug, PartialEq, Serialize, Deserialize)]
         struct Whole(#[serde(with = "crate::blob")] Option<Vec<u8>>);
         for bytes in [None, Some(Vec::new()), Some((0..=255).collect::<Vec<u8>>())] {
-            let written = postcard::to_stdvec(&Whole(bytes.clone())).unwrap();
-            assert_eq!(written, postcard::to_stdvec(&bytes).unwrap());
+            let written = postcard::to_vec(&Whole(bytes.clone())).unwrap();
+            assert_eq!(written, postcard::to_vec(&bytes).unwrap());
             assert_eq!(postcard::from_bytes(&written), Ok(Whole(bytes)));
         }
     }

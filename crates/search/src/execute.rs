@@ -279,7 +279,7 @@ impl Engine {
         match snapshot.searcher.search(query, &(first(), collector)) {
             Ok((found, aggregations)) => {
                 let aggregations: IntermediateAggregationResults = aggregations;
-                let bytes = postcard::to_stdvec(&aggregations);
+                let bytes = postcard::to_vec(&aggregations);
                 response.aggregations = Some(bytes.map_err(|error| ShardError::Failed(error.to_string()))?);
                 Ok(found)
             }

@@ -445,7 +445,9 @@ impl Search {
 }
 
 fn encode(message: &impl serde::Serialize) -> Result<Bytes, String> {
-    postcard::to_extend(message, vec![VERSION]).map(Bytes::from).map_err(|error| error.to_string())
+    let mut bytes = vec![VERSION];
+    postcard::to_extend(message, &mut bytes).map_err(|error| error.to_string())?;
+    Ok(bytes.into())
 }
 
 impl Gathered {

@@ -159,8 +159,12 @@ pub fn run(args: &ClusterArgs, offline: &OfflineCommands) -> ExitCode {
             ClusterCommand::SafeToStop(args) => safe_to_stop::run(connect, args).await,
             ClusterCommand::Lag(args) => lag::run(connect, args).await,
             ClusterCommand::Upgrade(command) => upgrade::run(connect, command).await,
-            ClusterCommand::AddVoter { voter } => voters::add(connect, voter).await,
-            ClusterCommand::RemoveVoter { id, force } => voters::remove(connect, *id, *force).await,
+            ClusterCommand::AddVoter { voter } => {
+                voters::add(connect, voter).await.map(|()| ExitCode::SUCCESS)
+            }
+            ClusterCommand::RemoveVoter { id, force } => {
+                voters::remove(connect, *id, *force).await.map(|()| ExitCode::SUCCESS)
+            }
             ClusterCommand::Cordon { node } => cordon::run(connect, *node, true).await,
             ClusterCommand::Uncordon { node } => cordon::run(connect, *node, false).await,
             ClusterCommand::Maintenance(args) => cordon::maintenance(connect, args).await,

@@ -1,7 +1,5 @@
 //! `chronik cluster add-voter` and `remove-voter`: change the voter set of the metadata quorum.
 
-use std::process::ExitCode;
-
 use chronik_base::{NodeId, Uuid};
 use chronik_client::{Client, ClientError, To};
 use chronik_config::Peer;
@@ -36,7 +34,7 @@ struct VoterChangeOutput {
 }
 
 /// Adds a voter.
-pub async fn add(connect: &ConnectArgs, voter: &Peer) -> anyhow::Result<ExitCode> {
+pub async fn add(connect: &ConnectArgs, voter: &Peer) -> anyhow::Result<()> {
     let client = connect.connect_to_change().await?;
     let before = quorum(&client).await?;
     let has_vote = ids(&before.current_voters).contains(&voter.id);
@@ -65,7 +63,7 @@ pub async fn add(connect: &ConnectArgs, voter: &Peer) -> anyhow::Result<ExitCode
 }
 
 /// Removes a voter.
-pub async fn remove(connect: &ConnectArgs, id: NodeId, force: bool) -> anyhow::Result<ExitCode> {
+pub async fn remove(connect: &ConnectArgs, id: NodeId, force: bool) -> anyhow::Result<()> {
     let client = connect.connect_to_change().await?;
     let before = quorum(&client).await?;
     let voters = ids(&before.current_voters);
@@ -150,11 +148,11 @@ async fn report(
     client: &Client,
     node: NodeId,
     done: &'static str,
-) -> anyhow::Result<ExitCode> {
+) -> anyhow::Result<()> {
     let voters = current(client).await?;
     if connect.json {
         output::json(&VoterChangeOutput { node, done, voters });
-        return Ok(ExitCode::SUCCESS);
+        return Ok(());
     }
     output::line(&format!("node {node} {done}; voters are {}", listed(&voters)));
     if voters.len().is_multiple_of(2) {
@@ -165,5 +163,5 @@ async fn report(
             voters.len() - 1
         ));
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }

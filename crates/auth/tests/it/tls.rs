@@ -27,7 +27,7 @@ pub(crate) fn stored(name: &str) -> PathBuf {
 
 /// Returns a certificate or store with the fixture passwords.
 pub(crate) fn identity(certificate: &str, key: Option<&str>, password: &str) -> TlsIdentity {
-    let password = Some(password.into()).filter(|_| !password.is_empty());
+    let password = (!password.is_empty()).then(|| password.into());
     TlsIdentity { store_password: password, ..TlsIdentity::files(stored(certificate), key.map(stored)) }
 }
 

@@ -315,14 +315,14 @@ fn metadata(quorum: &QuorumStatus, image: &Image) -> MetadataStatus {
     let leads = quorum.leader == Some(quorum.node);
     let voters = quorum.voters.iter().map(|voter| {
         let is_own = voter.node == quorum.node;
-        let lag = if is_own { Some(0).filter(|_| leads) } else { voter.lag };
+        let lag = if is_own { leads.then_some(0) } else { voter.lag };
         VoterStatus {
             id: voter.node,
             address: voter.address.clone(),
             directory: directory(voter.node),
             end_offset: if is_own { Some(own_end) } else { lag.map(|lag| own_end.saturating_sub(lag)) },
             lag,
-            last_contact_ms: if is_own { Some(0).filter(|_| leads) } else { voter.acknowledged_ms },
+            last_contact_ms: if is_own { leads.then_some(0) } else { voter.acknowledged_ms },
         }
     });
     let observers = quorum.observers.iter().map(|observer| ObserverStatus {

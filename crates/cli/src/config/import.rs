@@ -70,7 +70,7 @@ pub fn run(args: &ImportArgs, settings: &SettingArgs, matches: &ArgMatches) -> E
     }
     let toml = import.toml.as_deref().filter(|_| !args.dry_run);
     let written = toml.map(|toml| write(&args.out, toml, import.has_secrets));
-    let file = Some(&args.out).filter(|_| matches!(written, Some(Ok(()))));
+    let file = matches!(written, Some(Ok(()))).then_some(&args.out);
     if args.json {
         let entries: Vec<_> = import.report.iter().map(to_json).collect();
         output::json(&json!({ "file": file, "settings": entries }));

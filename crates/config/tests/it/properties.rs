@@ -72,7 +72,7 @@ proptest! {
             let described = described.unwrap();
             prop_assert_eq!(described.matches("://").count(), loaded.listeners().len(), "{}", described);
         } else {
-            prop_assert_eq!(described, Some(canonical).filter(|_| !is_hidden));
+            prop_assert_eq!(described, (!is_hidden).then_some(canonical));
         }
     }
 

@@ -7,7 +7,7 @@ use chronik_http::Requester;
 use chronik_http::axum::extract::RawQuery;
 use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_rest::client_of;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::paths::path_of;
 use crate::configs::{ChangePreview, change_form, changed_values, edit_button, go_to_changed};
@@ -50,7 +50,7 @@ pub(super) async fn show(
     Ok(ConsolePage::new(&requester, MenuSection::Groups, title, body))
 }
 
-fn table(group: &str, configs: &[Config], may_alter: bool) -> Markup {
+fn table(group: &str, configs: &[Config], may_alter: bool) -> Html {
     html! {
         div.scroll { table.configs {
             thead { tr { th { "Name" } th { "Value" } th { "Source" } @if may_alter { td {} } } }
@@ -73,7 +73,7 @@ fn table(group: &str, configs: &[Config], may_alter: bool) -> Markup {
     }
 }
 
-fn reset_form(group: &str, name: &str) -> Markup {
+fn reset_form(group: &str, name: &str) -> Html {
     let form = html! {
         form method="post" action=(configs_path(group)) {
             input type="hidden" name="name" value=(name);
@@ -112,7 +112,7 @@ pub(super) async fn alter(
 }
 
 /// Renders the form that opens the configs of any group.
-pub(super) fn open_form() -> Markup {
+pub(super) fn open_form() -> Html {
     html! {
         details {
             summary { "Configure a group" }

@@ -13,7 +13,7 @@ use chronik_http::axum::response::Response;
 use chronik_http::{Query, Requester};
 use chronik_rest::client_of;
 use chronik_status::{count, duration, names};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::configs::configs_path;
@@ -149,7 +149,7 @@ fn age_ms(timestamp: Timestamp) -> Option<u64> {
     u64::try_from(now_ms().saturating_sub(timestamp)).ok().filter(|_| timestamp >= 0)
 }
 
-fn tiles(group: &GroupDescription, oldest: &OldestUnread<'_>) -> Markup {
+fn tiles(group: &GroupDescription, oldest: &OldestUnread<'_>) -> Html {
     let ages: Vec<u64> = oldest.values().filter_map(|(_, timestamp)| age_ms(*timestamp)).collect();
     let lag = LagSum::of(&group.offsets);
     let behind =
@@ -236,7 +236,7 @@ fn causes(group: &GroupDescription) -> Vec<String> {
     causes
 }
 
-fn lag_chart(history: &[(u32, u64)]) -> Markup {
+fn lag_chart(history: &[(u32, u64)]) -> Html {
     let points = history.iter().map(|(seconds, lag)| (f64::from(*seconds), *lag as f64));
     let series = [Series { name: "lag".to_owned(), points: points.collect() }];
     // A new group has too few samples for a line.
@@ -260,11 +260,11 @@ fn name_of(offset: &GroupOffset) -> String {
     format!("{}-{}", offset.topic, offset.partition)
 }
 
-fn name_cell(offset: &GroupOffset) -> Markup {
+fn name_cell(offset: &GroupOffset) -> Html {
     html! { th scope="row" { a href={ "/console/topics/" (in_path(&offset.topic)) } { (wrapping(name_of(offset))) } } }
 }
 
-fn offset_cell(label: &str, offset: Option<i64>) -> Markup {
+fn offset_cell(label: &str, offset: Option<i64>) -> Html {
     html! { td.number data-label=(label) { (offset.map_or("–".to_owned(), signed)) } }
 }
 
@@ -285,7 +285,7 @@ impl<'a> GroupPartitions<'a> {
         self.oldest.get(&(offset.topic.as_str(), offset.partition)).copied()
     }
 
-    fn render(&self, query: &PartitionQuery) -> Markup {
+    fn render(&self, query: &PartitionQuery) -> Html {
         let (mut rows, sort): (Vec<&GroupOffset>, _) = (self.group.offsets.iter().collect(), &query.sort);
         match sort.column() {
             "partition" => sort.apply(&mut rows, |offset| (offset.topic.clone(), offset.partition)),
@@ -307,7 +307,7 @@ impl<'a> GroupPartitions<'a> {
         }
     }
 
-    fn committed(&self, rows: &[&GroupOffset], sort: &Sort) -> Markup {
+    fn committed(&self, rows: &[&GroupOffset], sort: &Sort) -> Html {
         let position = if self.is_share { "Start offset" } else { "Committed offset" };
         html! {
             h2 { "Partitions" }
@@ -344,7 +344,7 @@ impl<'a> GroupPartitions<'a> {
         }
     }
 
-    fn uncommitted(&self, rows: &[&GroupOffset]) -> Markup {
+    fn uncommitted(&self, rows: &[&GroupOffset]) -> Html {
         html! {
             h2 { "Partitions without a commit" }
             div.scroll {
@@ -374,7 +374,7 @@ impl<'a> GroupPartitions<'a> {
         }
     }
 
-    fn member_cell(&self, offset: &GroupOffset) -> Markup {
+    fn member_cell(&self, offset: &GroupOffset) -> Html {
         html! {
             td data-label="Member" {
                 @match self.owners.get(name_of(offset).as_str()) {
@@ -386,7 +386,7 @@ impl<'a> GroupPartitions<'a> {
         }
     }
 
-    fn actions_cell(&self, offset: &GroupOffset) -> Markup {
+    fn actions_cell(&self, offset: &GroupOffset) -> Html {
         let (name, topic, is_committed) =
             (name_of(offset), in_path(&offset.topic), offset.committed.is_some());
         let target = format!("?topic={topic}&partition={}", offset.partition);
@@ -410,7 +410,7 @@ impl<'a> GroupPartitions<'a> {
     }
 }
 
-fn members(group: &GroupDescription) -> Markup {
+fn members(group: &GroupDescription) -> Html {
     let offsets: HashMap<String, &GroupOffset> =
         group.offsets.iter().map(|offset| (name_of(offset), offset)).collect();
     let is_streams = group.r#type == GroupType::Streams;
@@ -450,7 +450,7 @@ fn members(group: &GroupDescription) -> Markup {
     }
 }
 
-fn delete_form(group: &str, group_type: GroupType) -> Markup {
+fn delete_form(group: &str, group_type: GroupType) -> Html {
     let form = html! {
         form.fields method="post" action={ (path_of(group)) "/delete" } data-command="chronik group delete {group}" {
             input type="hidden" name="group" value=(group);

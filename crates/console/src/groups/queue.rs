@@ -5,7 +5,7 @@ use chronik_http::Requester;
 use chronik_http::axum::extract::RawQuery;
 use chronik_rest::client_of;
 use chronik_status::{count, duration};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::paths::path_of;
 use crate::form::{Form, bad};
@@ -17,7 +17,7 @@ use crate::values::{now_ms, signed};
 const LISTED_MAX: usize = 100;
 const REDRIVEN_MAX: usize = 10_000;
 
-pub(super) fn counts(group: &GroupDescription, configs: &[(String, String)]) -> Markup {
+pub(super) fn counts(group: &GroupDescription, configs: &[(String, String)]) -> Html {
     let headings = ["Ready", "In flight", "Delayed", "Dead", "Dropped"];
     html! {
         @if !group.queues.is_empty() {
@@ -93,7 +93,7 @@ async fn page(
     requester: &Requester,
     group: &str,
     ranges: &[LetterRange],
-    outcome: Markup,
+    outcome: Html,
 ) -> Result<ConsolePage, PageError> {
     let RedriveStep { dead_letter_topic, letters, remaining, .. } =
         client_of(requester).redrive(group, ranges, LISTED_MAX, false).await?;
@@ -131,7 +131,7 @@ async fn page(
     Ok(ConsolePage::new(requester, MenuSection::Groups, format!("Dead letters of {group}"), body))
 }
 
-fn row(letter: &DeadLetter, topic_path: &str, is_selectable: bool) -> Markup {
+fn row(letter: &DeadLetter, topic_path: &str, is_selectable: bool) -> Html {
     html! {
         tr {
             th scope="row" {

@@ -9,7 +9,7 @@ use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::Response;
 use chronik_rest::{client_of, refusal};
 use chronik_status::count;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::paths::path_of;
 use crate::form::{Form, bad, go_to};
@@ -32,7 +32,7 @@ const TARGETS: [(&str, &str); 6] = [
 ];
 
 /// Renders the form and, if `target` is filled in, the preview.
-pub(super) async fn form(client: &Client, group: &GroupDescription, target: &Form) -> Markup {
+pub(super) async fn form(client: &Client, group: &GroupDescription, target: &Form) -> Html {
     let field = |name| target.text(name).unwrap_or_default();
     let preview = if field("to").is_empty() { None } else { Some(moves(client, &group.group, target).await) };
     let mut topics: Vec<&str> = group.offsets.iter().map(|offset| offset.topic.as_str()).collect();
@@ -61,7 +61,7 @@ pub(super) async fn form(client: &Client, group: &GroupDescription, target: &For
     }
 }
 
-fn confirmation(group: &GroupDescription, target: &Form, moves: &[OffsetMove]) -> Markup {
+fn confirmation(group: &GroupDescription, target: &Form, moves: &[OffsetMove]) -> Html {
     let difference = |one: &OffsetMove| one.before.map(|before| one.after.saturating_sub(before));
     let total = |sign: i64| {
         let moved = moves.iter().filter_map(difference).filter(|difference| difference.signum() == sign);

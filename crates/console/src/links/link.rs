@@ -3,7 +3,7 @@
 use chronik_status::{
     LinkDescription, LinkNotice, LinkStatus, LinkSyncStatus, MirrorLag, MirrorTopicStatus, count, names,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::page::{command, confirm, error, prose, wrapping};
 use crate::paging::ListWindow;
@@ -12,7 +12,7 @@ use crate::values::{bytes, duration, number, time_of};
 /// The maximum number of groups, and of one sync's notices, on the page.
 const SHOWN_MAX: usize = 20;
 
-pub(super) fn render(mut status: LinkStatus, window: ListWindow, may_alter: bool) -> Markup {
+pub(super) fn render(mut status: LinkStatus, window: ListWindow, may_alter: bool) -> Html {
     // Topics that need an operator belong on the first page.
     status.topics.sort_by_key(|topic| topic.stopped_partitions == 0 && topic.late_writes.is_none());
     let link = &status.link;
@@ -36,20 +36,20 @@ pub(super) fn render(mut status: LinkStatus, window: ListWindow, may_alter: bool
     }
 }
 
-pub(super) fn state(link: &LinkDescription) -> Markup {
+pub(super) fn state(link: &LinkDescription) -> Html {
     html! { @if link.paused { span.at-risk { "paused" } } @else { "active" } }
 }
 
-fn notice(notice: &LinkNotice) -> Markup {
+fn notice(notice: &LinkNotice) -> Html {
     // The cause may quote the source, whose backticks must not become a command to copy.
     html! { (notice.what) @if !notice.action.is_empty() { ": " (prose(&notice.action)) } }
 }
 
-fn lag_figure(value: Option<u64>, lag: MirrorLag, format: fn(u64) -> String) -> Markup {
+fn lag_figure(value: Option<u64>, lag: MirrorLag, format: fn(u64) -> String) -> Html {
     html! { @if let Some(value) = value { (format(value)) @if lag.stale { " " small.at-risk { "stale" } } } @else { "unknown" } }
 }
 
-fn tiles(status: &LinkStatus) -> Markup {
+fn tiles(status: &LinkStatus) -> Html {
     let (link, lag) = (&status.link, status.lag);
     html! {
         dl.tiles {
@@ -66,7 +66,7 @@ fn tiles(status: &LinkStatus) -> Markup {
     }
 }
 
-fn actions(link: &LinkDescription) -> Markup {
+fn actions(link: &LinkDescription) -> Html {
     let form = |verb: &str, label: &str| {
         html! { form.actions method="post" action={ "/console/links/" (link.name) "/" (verb) } { button { (label) } } }
     };
@@ -78,7 +78,7 @@ fn actions(link: &LinkDescription) -> Markup {
     confirm("Pause the link", consequence, form("pause", "Pause"))
 }
 
-fn topic_table(topics: &[MirrorTopicStatus]) -> Markup {
+fn topic_table(topics: &[MirrorTopicStatus]) -> Html {
     html! {
         div.scroll { table {
             thead { tr { th { "Topic" } th { "State" } th.number { "Partitions" } th.number { "Lag in records" } th.number { "Lag in time" } th { "Promotion" } } }
@@ -97,7 +97,7 @@ fn topic_table(topics: &[MirrorTopicStatus]) -> Markup {
     }
 }
 
-fn promotion(topic: &MirrorTopicStatus) -> Markup {
+fn promotion(topic: &MirrorTopicStatus) -> Html {
     html! {
         @if let Some(at_ms) = topic.promoted_ms { (time_of(at_ms)) }
         @else if topic.safe_to_promote { span.good { "safe" } }
@@ -111,12 +111,12 @@ fn promotion(topic: &MirrorTopicStatus) -> Markup {
 }
 
 /// Counts the entries of a list that the page or the status omits.
-fn omitted(listed: usize, unlisted: u64) -> Markup {
+fn omitted(listed: usize, unlisted: u64) -> Html {
     let more = unlisted.saturating_add(listed.saturating_sub(SHOWN_MAX) as u64);
     html! { @if more > 0 { div.hint { "and " (number(more)) " more" } } }
 }
 
-fn group_table(status: &LinkStatus) -> Markup {
+fn group_table(status: &LinkStatus) -> Html {
     html! {
         div.scroll { table {
             thead { tr { th { "Group" } th { "Members" } th { "Topics" } } }
@@ -130,7 +130,7 @@ fn group_table(status: &LinkStatus) -> Markup {
     }
 }
 
-fn sync_table(syncs: &[LinkSyncStatus]) -> Markup {
+fn sync_table(syncs: &[LinkSyncStatus]) -> Html {
     html! {
         div.scroll { table {
             thead { tr { th { "Sync" } th.number { "Count" } th.number { "Last success" } th { "Result" } } }
@@ -148,7 +148,7 @@ fn sync_table(syncs: &[LinkSyncStatus]) -> Markup {
     }
 }
 
-fn settings(link: &LinkDescription) -> Markup {
+fn settings(link: &LinkDescription) -> Html {
     let patterns = |included: &[String], excluded: &[String]| match (included, excluded) {
         ([], _) => "none".to_owned(),
         (_, []) => names(included, 0),

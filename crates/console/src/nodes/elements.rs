@@ -3,7 +3,7 @@
 use chronik_access::Operation as Right;
 use chronik_http::Requester;
 use chronik_status::{BrokerStatus, ClusterStatus, bytes, duration};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::page::may_with_cluster;
 use crate::reassignments;
@@ -16,7 +16,7 @@ pub(super) fn may_move(requester: &Requester, status: &ClusterStatus) -> bool {
     may_with_cluster(requester, Right::Alter) && status.brokers.len() > 1
 }
 
-pub(super) fn drain(broker: &BrokerStatus) -> Markup {
+pub(super) fn drain(broker: &BrokerStatus) -> Html {
     html! { a href={ (reassignments::PATH) "?plan=drain&node=" (broker.id) } { "Drain" span.unseen { " node " (broker.id) } } }
 }
 
@@ -24,7 +24,7 @@ pub(super) fn percent((used, total): (u64, u64)) -> f64 {
     used as f64 / total.max(1) as f64 * 100.0
 }
 
-pub(super) fn disk_usage(disk: (u64, u64)) -> Markup {
+pub(super) fn disk_usage(disk: (u64, u64)) -> Html {
     let percent = percent(disk).round();
     html! {
         meter min="0" max="100" low="80" high="90" optimum="0" value=(percent) aria-hidden="true" {}
@@ -32,7 +32,7 @@ pub(super) fn disk_usage(disk: (u64, u64)) -> Markup {
     }
 }
 
-pub(super) fn state(status: &ClusterStatus, broker: &BrokerStatus, report: Option<&NodeReport>) -> Markup {
+pub(super) fn state(status: &ClusterStatus, broker: &BrokerStatus, report: Option<&NodeReport>) -> Html {
     // The metadata leader's heartbeats to itself, such as those of a standalone node, say nothing.
     let heartbeat = broker.last_heartbeat_ms.filter(|_| broker.id != status.node_id);
     html! {
@@ -58,6 +58,6 @@ pub(super) fn quorum_role(status: &ClusterStatus, broker: &BrokerStatus) -> &'st
 }
 
 /// Lets a dotted name or a list wrap between its parts.
-pub(super) fn wrappable(text: &str) -> Markup {
+pub(super) fn wrappable(text: &str) -> Html {
     html! { @for part in text.split_inclusive(['.', ',', '/']) { (part) wbr; } }
 }

@@ -11,7 +11,7 @@ use chronik_http::axum::http::StatusCode;
 use chronik_http::{ApiError, Path, Requester};
 use chronik_rest::client_of;
 use chronik_status::{BrokerStatus, ClusterStatus, PartitionStatus, Problem, bytes, count, duration};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::elements::{disk_usage, drain, may_move, quorum_role, state, wrappable};
 use super::settings::{self, SettingsScope};
@@ -96,7 +96,7 @@ async fn log_directories(
     Ok(response.results)
 }
 
-fn tiles(status: &ClusterStatus, broker: &BrokerStatus, report: Option<&NodeReport>) -> Markup {
+fn tiles(status: &ClusterStatus, broker: &BrokerStatus, report: Option<&NodeReport>) -> Html {
     html! {
         dl.tiles {
             div { dt { "Leaders" } dd { (number(broker.leaders)) } }
@@ -111,7 +111,7 @@ fn tiles(status: &ClusterStatus, broker: &BrokerStatus, report: Option<&NodeRepo
     }
 }
 
-fn disk(requester: &Requester, directory: &DescribeLogDirsResult) -> Markup {
+fn disk(requester: &Requester, directory: &DescribeLogDirsResult) -> Html {
     if directory.error_code != 0 {
         return html! { p { "Log directory " code { (wrappable(&directory.log_dir)) } " is " strong { "offline" } "." } };
     }
@@ -151,7 +151,7 @@ fn disk(requester: &Requester, directory: &DescribeLogDirsResult) -> Markup {
 }
 
 /// Renders the node's partitions that are offline, under-replicated or being reassigned.
-fn partitions(status: &ClusterStatus, id: NodeId) -> Markup {
+fn partitions(status: &ClusterStatus, id: NodeId) -> Html {
     let own: Vec<&PartitionStatus> =
         status.partitions.iter().filter(|partition| partition.replicas.contains(&id)).collect();
     let list = |ids: &[NodeId]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
@@ -188,7 +188,7 @@ fn partitions(status: &ClusterStatus, id: NodeId) -> Markup {
 }
 
 /// Renders the lag of the nodes that replicate from this one.
-fn followers(status: &ClusterStatus) -> Markup {
+fn followers(status: &ClusterStatus) -> Html {
     html! {
         @if !status.followers.is_empty() {
             div.scroll {

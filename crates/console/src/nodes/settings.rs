@@ -13,7 +13,7 @@ use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::{Path, Requester};
 use chronik_rest::client_of;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::task::JoinSet;
 
 use self::effect::{DynamicChange, NodeEffects};
@@ -82,7 +82,7 @@ fn may_describe(requester: &Requester) -> bool {
     requester.rights.sees(Right::DescribeConfigs, ResourceKind::Cluster, CLUSTER_NAME)
 }
 
-pub(super) fn cluster_link(requester: &Requester) -> Markup {
+pub(super) fn cluster_link(requester: &Requester) -> Html {
     html! { @if may_describe(requester) { a href=(CLUSTER_PATH) { "Cluster settings" } } }
 }
 
@@ -124,7 +124,7 @@ pub(super) async fn show_cluster(
 }
 
 /// Renders the table of settings, and the form if the principal may alter them.
-pub(super) fn render(requester: &Requester, scope: SettingsScope, mut settings: Vec<Config>) -> Markup {
+pub(super) fn render(requester: &Requester, scope: SettingsScope, mut settings: Vec<Config>) -> Html {
     let (may_alter, (_, action)) = (may_with_cluster(requester, Right::AlterConfigs), scope.paths());
     settings.sort_by(|one, other| str::cmp(&one.name, &other.name));
     let form = may_alter.then(|| change_form("Setting", &action, &scope.command(), &[], &settings));
@@ -145,7 +145,7 @@ pub(super) fn render(requester: &Requester, scope: SettingsScope, mut settings: 
     }
 }
 
-fn cells(one: &Config) -> Markup {
+fn cells(one: &Config) -> Html {
     html! {
         th scope="row" { (wrappable(&one.name)) }
         td {
@@ -164,7 +164,7 @@ fn cells(one: &Config) -> Markup {
     }
 }
 
-fn actions(one: &Config, scope: SettingsScope, action: &str) -> Markup {
+fn actions(one: &Config, scope: SettingsScope, action: &str) -> Html {
     html! {
         div.row-actions {
             @if is_editable(one) { (edit_button(one)) } @else { small.unbroken { "read-only" } }

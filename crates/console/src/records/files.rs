@@ -7,7 +7,7 @@ use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::{ApiError, Path, Query, Requester, ResponseText};
 use chronik_rest::client_of;
 use chronik_schemas::parse_stored_value;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::formats::RecordFormats;
@@ -44,7 +44,7 @@ pub(super) fn links(
     selection: &RecordSelection,
     is_partial: bool,
     formats: RecordFormats,
-) -> Markup {
+) -> Html {
     let link = |form| path(topic, form, selection) + if is_partial { "&partial=1" } else { "" };
     html! {
         @if selection.count() > 0 {

@@ -5,7 +5,7 @@ use chronik_base::Uuid;
 use chronik_http::ApiError;
 use chronik_records::RecordPart;
 use chronik_status::count;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::internal;
@@ -94,7 +94,7 @@ fn parameter<T: PartialEq>(field: &str, options: MenuOptions<T>, chosen: T) -> O
         .map(|(_, name, _)| format!("{field}={name}"))
 }
 
-fn menu<T: PartialEq>(field: &str, options: MenuOptions<T>, chosen: T) -> Markup {
+fn menu<T: PartialEq>(field: &str, options: MenuOptions<T>, chosen: T) -> Html {
     html! {
         select name=(field) { @for (one, name, label) in options { option value=(name) selected[*one == chosen] { (label) } } }
     }
@@ -136,7 +136,7 @@ impl RecordFormats {
     }
 
     /// Renders the menus, for a form.
-    pub(super) fn menus(self) -> Markup {
+    pub(super) fn menus(self) -> Html {
         html! {
             div.record-formats {
                 label { "Key format " (menu(KEY_FORMAT, FORMATS, self.key)) }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use chronik_http::ApiError;
 use chronik_search::with_wildcards;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::filter::RecordFilter;
 use super::find::TopicAccess;
@@ -30,7 +30,7 @@ pub(super) async fn for_no_matches(
     access: &TopicAccess<'_>,
     form: &Form,
     partitions: Range<i32>,
-) -> Result<Markup, ApiError> {
+) -> Result<Html, ApiError> {
     let typed = form.text("q").unwrap_or_default();
     // Each field takes two columns of the sample: its name, and its Protobuf JSON name.
     let mut named: Vec<String> = Vec::new();
@@ -92,7 +92,7 @@ pub(super) async fn for_no_matches(
     })
 }
 
-fn code_list<'a>(names: impl Iterator<Item = &'a str>, separator: &str) -> Markup {
+fn code_list<'a>(names: impl Iterator<Item = &'a str>, separator: &str) -> Html {
     html! { @for (at, name) in names.enumerate() { @if at > 0 { (separator) } code { (name) } } }
 }
 

@@ -8,7 +8,7 @@ use chronik_http::{ApiError, InProgress, Path, Requester};
 use chronik_records::RecordPart;
 use chronik_rest::client_of;
 use chronik_schema_registry::Subject;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::files;
 use super::find::TopicAccess;
@@ -110,7 +110,7 @@ pub(super) async fn show(
         .into_response())
 }
 
-fn details(requester: &Requester, topic: &str, record: &PageRecord, mut subjects: Vec<Subject>) -> Markup {
+fn details(requester: &Requester, topic: &str, record: &PageRecord, mut subjects: Vec<Subject>) -> Html {
     subjects.retain(|subject| requester.rights.sees(Right::Describe, ResourceKind::Topic, &subject.topic));
     let mut selection = RecordSelection::default();
     selection.extend([(record.partition, record.offset)]);
@@ -131,7 +131,7 @@ fn details(requester: &Requester, topic: &str, record: &PageRecord, mut subjects
     }
 }
 
-fn contents(topic: &str, record: &PageRecord, subjects: &[Subject]) -> Markup {
+fn contents(topic: &str, record: &PageRecord, subjects: &[Subject]) -> Html {
     let is_long = |bytes: &[u8]| bytes.len() > HEADER_BYTES_MAX;
     let is_truncated = record.headers.len() > HEADERS_MAX
         || record.headers.iter().any(|(name, value)| is_long(name) || value.as_deref().is_some_and(is_long));
@@ -170,7 +170,7 @@ fn beginning(bytes: &[u8], length: usize) -> &[u8] {
     bytes.get(..end).unwrap_or(bytes)
 }
 
-fn part(topic: &str, part: RecordPart, content: &RecordContent, subjects: &[Subject]) -> Markup {
+fn part(topic: &str, part: RecordPart, content: &RecordContent, subjects: &[Subject]) -> Html {
     let (all, name) = (content.shown(), if part == RecordPart::Key { "Key" } else { "Value" });
     let shown = beginning(all, SHOWN_BYTES_MAX);
     let (format, text) = match content.formatted {
@@ -220,12 +220,12 @@ mod tests {
     fn a_record_takes_bounded_html_and_says_what_is_truncated() {
         let nested = Bytes::from("[".repeat(6_000) + &"]".repeat(6_000));
         for headers in [vec![(Bytes::new(), Some(nested.clone())); 5], vec![(Bytes::new(), None); 10_000]] {
-            let page = contents("t", &PageRecord { headers, ..PageRecord::default() }, &[]).0;
+            let page = contents("t", &PageRecord { headers, ..PageRecord::default() }, &[]).into_string();
             assert!(page.len() < 32 << 10 && page.contains("Headers are truncated"), "{}", page.len());
         }
         let meaning = Some(Decoded { schema_id: 1, json: format!("\"{}\"", "é".repeat(1_000_000)) });
         let value = Some(RecordContent { meaning, ..RecordContent::default() });
-        let page = contents("t", &PageRecord { value, ..PageRecord::default() }, &[]).0;
+        let page = contents("t", &PageRecord { value, ..PageRecord::default() }, &[]).into_string();
         assert!(page.len() < (1 << 20) + 999 && page.contains("the first 1,048,575 of 2,000,002 bytes"));
         assert!(!page.contains("Headers are truncated"));
     }

@@ -1,7 +1,7 @@
 //! Renders a step of a search: what it covered, its rows, and the links that continue it.
 
 use chronik_status::count;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::cursor::PARTITIONS_MAX;
 use super::find::SearchStep;
@@ -156,7 +156,7 @@ impl SearchResults<'_> {
     }
 
     /// States how a start time was read, and whether the start lies beyond the newest record.
-    fn start_note(&self) -> Markup {
+    fn start_note(&self) -> Html {
         let step = self.step;
         let is_beyond = step.total > 0 && step.searched + step.remaining == 0 && step.rows.is_empty();
         let records = if step.problems.is_empty() { "records" } else { "readable records" };
@@ -191,7 +191,7 @@ impl SearchResults<'_> {
         self.onward().with("found", self.selection()).with_flag("first", self.query.is_first_page)
     }
 
-    fn notes(&self) -> Markup {
+    fn notes(&self) -> Html {
         let (step, first_page) = (self.step, QueryLink::first_page(self.form));
         let next_partitions = self.query.partitions.end..self.requested_end;
         html! {
@@ -231,7 +231,7 @@ impl SearchResults<'_> {
         }
     }
 
-    fn columns(&self) -> Markup {
+    fn columns(&self) -> Html {
         let (chosen, here) = (&self.query.columns, QueryLink::same_page(self.form));
         let mut suggested = rows::suggestions(&self.step.rows);
         suggested.extend((!chosen.is_empty()).then_some("value"));
@@ -257,7 +257,7 @@ impl SearchResults<'_> {
     }
 
     /// Renders the links to the adjacent pages, in the order of the rows.
-    fn pages(&self, label: &str) -> Markup {
+    fn pages(&self, label: &str) -> Html {
         let (step, direction) = (self.step, self.query.direction);
         let onward = (step.is_full && step.remaining > 0).then(|| self.onward());
         let back = step
@@ -277,7 +277,7 @@ impl SearchResults<'_> {
         }
     }
 
-    pub(super) fn render(&self, hints: &Markup) -> Markup {
+    pub(super) fn render(&self, hints: &Html) -> Html {
         let step = self.step;
         html! {
             section #results data-state=(self.state()) {
@@ -326,8 +326,8 @@ mod tests {
             partition_count,
             requested_end,
         }
-        .render(&Markup::default())
-        .0
+        .render(&Html::default())
+        .into_string()
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use chronik_records::{Record, RecordPart};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::filter::{DecodedPart, RecordDecoder};
@@ -119,7 +119,7 @@ impl RecordRow {
         self.cells.get(column).is_some_and(Option::is_some)
     }
 
-    pub(super) fn render(&self, topic: &str, columns: &[String], formats: RecordFormats) -> Markup {
+    pub(super) fn render(&self, topic: &str, columns: &[String], formats: RecordFormats) -> Html {
         html! {
             tr.record {
                 td.record-time { (time_of(self.timestamp)) }
@@ -141,16 +141,16 @@ impl RecordRow {
     }
 }
 
-fn mismatch(reason: Option<&str>) -> Markup {
+fn mismatch(reason: Option<&str>) -> Html {
     html! { @if let Some(reason) = reason { span.at-risk { (reason) } } }
 }
 
-fn text_or(text: Option<&str>, absent: &str) -> Markup {
+fn text_or(text: Option<&str>, absent: &str) -> Html {
     html! { @match text { Some(text) => span { (text) }, None => span.hint { (absent) } } }
 }
 
 /// Renders the table. Live mode fills it, so it is only hidden if it is empty.
-pub(super) fn table(topic: &str, rows: &[RecordRow], columns: &[String], formats: RecordFormats) -> Markup {
+pub(super) fn table(topic: &str, rows: &[RecordRow], columns: &[String], formats: RecordFormats) -> Html {
     html! {
         div.scroll {
             table #records .records hidden[rows.is_empty()] {
@@ -292,7 +292,9 @@ mod tests {
             );
             assert!(row.fields.len() <= 2 * SUGGESTIONS_MAX);
             assert!(
-                row.render("t", &["value".to_owned(), "a".to_owned()], RecordFormats::default()).0.len()
+                row.render("t", &["value".to_owned(), "a".to_owned()], RecordFormats::default())
+                    .into_string()
+                    .len()
                     < 4 << 10
             );
         }

@@ -5,7 +5,7 @@ use chronik_client::{Client, ClientError, ConfigOwner};
 use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::{Path, Requester};
 use chronik_rest::client_of;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::configs::{ChangePreview, change_form, data_loss, edit_button, go_to_changed, stated};
 use crate::form::Form;
@@ -38,7 +38,7 @@ impl TopicConfigs {
         self.0.iter().find(|config| &*config.name == name)?.value.as_deref()
     }
 
-    pub(super) fn render(&self, topic: &str, may_alter: bool) -> Markup {
+    pub(super) fn render(&self, topic: &str, may_alter: bool) -> Html {
         let (shown, others): (Vec<_>, Vec<_>) = self
             .0
             .iter()
@@ -65,7 +65,7 @@ fn source(config: &Config) -> &'static str {
     }
 }
 
-fn table_of(topic: &str, configs: &[&Config], may_alter: bool) -> Markup {
+fn table_of(topic: &str, configs: &[&Config], may_alter: bool) -> Html {
     html! {
         div.scroll {
             table.configs {
@@ -105,7 +105,7 @@ fn inherited(config: &Config) -> Option<String> {
     }
 }
 
-fn reset_form(topic: &str, config: &Config) -> Markup {
+fn reset_form(topic: &str, config: &Config) -> Html {
     let (name, now) = (&*config.name, config.value.as_deref().unwrap_or_default());
     let consequence = match inherited(config) {
         Some(value) => {

@@ -2,12 +2,12 @@
 
 use chronik_access::{Operation as Right, ResourceKind};
 use chronik_http::Requester;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::page::may_with_topic;
 
 /// Renders the tabs of a topic that the principal may use.
-pub(crate) fn tabs(requester: &Requester, topic: &str, here: &str) -> Markup {
+pub(crate) fn tabs(requester: &Requester, topic: &str, here: &str) -> Html {
     let may_read = requester.rights.sees(Right::Read, ResourceKind::Topic, topic);
     let may_write = may_with_topic(requester, Right::Write, topic);
     let tabs = [("", "Details", true), ("/records", "Records", may_read), ("/produce", "Produce", may_write)];

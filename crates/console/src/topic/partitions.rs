@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_client::protocol::messages::metadata::MetadataResponsePartition;
 use chronik_client::{Client, EARLIEST, LATEST, TopicPartition};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::task::JoinSet;
 
 use super::sizes::{NODE_TIMEOUT, TopicSize};
@@ -67,7 +67,7 @@ impl PartitionRow<'_> {
         }
     }
 
-    fn render(&self, topic: &str, may_read: bool) -> Markup {
+    fn render(&self, topic: &str, may_read: bool) -> Html {
         let MetadataResponsePartition { partition_index, leader_id, replica_nodes, isr_nodes, .. } =
             self.metadata;
         let offset = |offset: Option<i64>| offset.map_or("–".to_owned(), signed);
@@ -110,7 +110,7 @@ pub(super) struct PartitionTable<'a> {
 }
 
 impl PartitionTable<'_> {
-    pub(super) fn render(&self, sort: &Sort, window: ListWindow, may_read: bool) -> Markup {
+    pub(super) fn render(&self, sort: &Sort, window: ListWindow, may_read: bool) -> Html {
         let mut rows = Vec::new();
         for metadata in self.partitions {
             let index = metadata.partition_index;
@@ -148,7 +148,8 @@ mod tests {
             isr_nodes: vec![1, 3],
             ..Default::default()
         };
-        let row = PartitionRow { metadata: &metadata, range: None, size: None }.render("t", false).0;
+        let row =
+            PartitionRow { metadata: &metadata, range: None, size: None }.render("t", false).into_string();
         assert!(
             row.contains(">1, 2, 3<") && row.contains(">1, 3 <") && row.contains("(2 out of sync)"),
             "{row}"

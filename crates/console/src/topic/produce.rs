@@ -12,11 +12,11 @@ use chronik_access::{Operation as Right, ResourceKind};
 use chronik_client::partition_for_key;
 use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::http::StatusCode;
-use chronik_http::axum::response::{Html, IntoResponse, Response};
+use chronik_http::axum::response::{Html as HtmlResponse, IntoResponse, Response};
 use chronik_http::{ApiError, Path, Requester, Routes};
 use chronik_records::{BatchBuilder, BatchOptions, RecordPart};
 use chronik_rest::{authorize_topic, client_of, refusal};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::draft::{FORM_BYTES_MAX, FieldFormat, RawRecord, RecordAddress, RecordDraft};
 use self::editor::RecordEditor;
@@ -86,7 +86,7 @@ async fn show(
     Ok(page_of(&encoder, body))
 }
 
-fn page_of(encoder: &RecordEncoder<'_>, body: Markup) -> ConsolePage {
+fn page_of(encoder: &RecordEncoder<'_>, body: Html) -> ConsolePage {
     let body = html! { (tabs(encoder.requester, encoder.topic, "/produce")) (body) };
     ConsolePage::new(encoder.requester, MenuSection::Topics, format!("Produce to {}", encoder.topic), body)
 }
@@ -145,12 +145,12 @@ async fn check(
     requester: Requester,
     Path(topic): Path<String>,
     form: Form,
-) -> Result<Html<String>, PageError> {
+) -> Result<HtmlResponse<String>, PageError> {
     authorize_topic(&requester, Right::Write, &topic)?;
     let encoder = RecordEncoder { registry: &console.registry, requester: &requester, topic: &topic };
     let mut draft = RecordDraft::of_form(&form)?;
     let encoded = encode(&encoder, &mut draft).await?;
-    Ok(Html(RecordEditor::new(&encoder, &draft, 0).await.statuses(&encoded).into_string()))
+    Ok(HtmlResponse(RecordEditor::new(&encoder, &draft, 0).await.statuses(&encoded).into_string()))
 }
 
 async fn submit(

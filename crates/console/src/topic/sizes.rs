@@ -9,7 +9,7 @@ use chronik_client::protocol::Str;
 use chronik_client::protocol::messages::describe_log_dirs::{DescribableLogDirTopic, DescribeLogDirsRequest};
 use chronik_http::Requester;
 use chronik_rest::client_of;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::task::JoinSet;
 
 use crate::page::sees_cluster;
@@ -43,12 +43,12 @@ impl TopicSize {
     }
 
     /// Renders a size, and how much is in the object store.
-    pub(super) fn with_remote((total, remote): (u64, u64)) -> Markup {
+    pub(super) fn with_remote((total, remote): (u64, u64)) -> Html {
         html! { (bytes(total)) @if remote > 0 { " " small { "(" (bytes(remote)) " remote)" } } }
     }
 
     /// Renders the size of a topic with this many partitions.
-    pub(crate) fn shown(size: Option<&Self>, partitions: usize) -> Markup {
+    pub(crate) fn shown(size: Option<&Self>, partitions: usize) -> Html {
         html! {
             @match size {
                 Some(size) => {
@@ -117,14 +117,14 @@ mod tests {
     fn a_size_counts_both_tiers() {
         let size =
             TopicSize { partitions: [(0, 10)].into(), on_disk: 30, tiered: [(Some(0), (500, 510))].into() };
-        assert_eq!(TopicSize::shown(Some(&size), 1).0, "510 B <small>(500 B remote)</small>");
+        assert_eq!(TopicSize::shown(Some(&size), 1).into_string(), "510 B <small>(500 B remote)</small>");
         assert_eq!(size.of_partition(0), Some((510, 500)));
     }
 
     #[test]
     fn a_partial_size_says_so() {
         let size = TopicSize { partitions: [(0, 512), (2, 512)].into(), on_disk: 3072, ..Default::default() };
-        assert_eq!(TopicSize::shown(Some(&size), 2).0, bytes(1024));
-        assert_eq!(TopicSize::shown(Some(&size), 3).0, format!("at least {}", bytes(1024)));
+        assert_eq!(TopicSize::shown(Some(&size), 2).into_string(), bytes(1024));
+        assert_eq!(TopicSize::shown(Some(&size), 3).into_string(), format!("at least {}", bytes(1024)));
     }
 }

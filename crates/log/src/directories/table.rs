@@ -47,8 +47,8 @@ fn seal(mut text: String, crc: &mut u32) -> String {
 
 /// Removes an append that a crash tore: everything from the first sector that is incomplete or was not written.
 fn without_torn_append(bytes: &[u8]) -> &[u8] {
-    let is_written = |sector: &&[u8]| !sector.ends_with(&[0, 0]);
-    let length = bytes.chunks_exact(SECTOR).take_while(is_written).count() * SECTOR;
+    let is_written = |sector: &&[u8; SECTOR]| !sector.ends_with(&[0, 0]);
+    let length = bytes.as_chunks().0.iter().take_while(is_written).count() * SECTOR;
     bytes.get(..length).unwrap_or(bytes)
 }
 

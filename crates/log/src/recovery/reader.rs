@@ -87,8 +87,8 @@ impl JournalReader {
             let positions = if whole { window.len() - LOOK + 1 } else { window.len() };
             // Most of a journal file is preallocated zeros, and the last byte of a header, its kind, is never zero.
             const ZEROS: [u8; 512] = [0; 512];
-            let blank =
-                window.chunks_exact(ZEROS.len()).take_while(|chunk| *chunk == ZEROS).count() * ZEROS.len();
+            let blank = window.as_chunks().0.iter().take_while(|chunk: &&[u8; 512]| **chunk == ZEROS).count()
+                * ZEROS.len();
             let found = (blank.saturating_sub(ENTRY_HEADER)..positions).find(|at| {
                 let bytes = window.get(*at..).unwrap_or_default();
                 let bytes = bytes.get(..LOOK).unwrap_or(bytes);

@@ -52,7 +52,7 @@ impl VoteFile {
         if rest.iter().take(SLOT - HEAD).any(|byte| *byte != 0) {
             return Err(damaged(&path, HEAD, "unexpected data after the header"));
         }
-        let slots = bytes.chunks_exact(SLOT).enumerate().skip(1);
+        let slots = bytes.as_chunks::<SLOT>().0.iter().enumerate().skip(1);
         let is_blank = |slot: &[u8]| slot.iter().all(|byte| *byte == 0);
         let (mut used, mut vote) = (1, None);
         for (number, slot) in slots {

@@ -320,11 +320,10 @@ impl Search {
             )));
         }
         let mut responses = vec![Value::Null; lines.len() / 2];
-        let (mut waiting, mut running) = (lines.chunks_exact(2).enumerate(), JoinSet::new());
+        let (mut waiting, mut running) = (lines.as_chunks::<2>().0.iter().enumerate(), JoinSet::new());
         let (mut bytes, bytes_max) = (0, self.options.max_response_bytes);
         loop {
-            for (position, pair) in waiting.by_ref().take(SEARCHES_AT_ONCE - running.len()) {
-                let [header, body] = pair else { continue };
+            for (position, [header, body]) in waiting.by_ref().take(SEARCHES_AT_ONCE - running.len()) {
                 let searched = match bytes < bytes_max {
                     true => header_of(header, index, &common).and_then(|header| Ok((header, read(body)?))),
                     false => Err(EsRejection::of_limit(format!(

@@ -170,7 +170,7 @@ impl TopicRestorer {
             tracing::info!(topic = %name, source = %source.name, recovery_point = point.number, "restored a topic from the object store");
         }
         let (groups, notices) = match was_deleted {
-            true => groups.restore(Some(id).filter(|_| !request.dry_run)).await,
+            true => groups.restore((!request.dry_run).then_some(id)).await,
             false => (Vec::new(), Vec::from_iter(groups.left_behind())),
         };
         warnings.extend(notices);

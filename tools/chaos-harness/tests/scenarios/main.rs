@@ -231,11 +231,11 @@ fn a_leader_that_stops_in_order_hands_over_first() {
     let bootstrap = nodes.bootstrap();
     create_topic(&bootstrap, "t", 6, 3, &[("min.insync.replicas", "2")]);
     let mut load = Load::new(&bootstrap, "t", &[("acks", "all"), ("enable.idempotence", "true")]);
-    for at in 0..3 {
+    for node in &mut nodes.nodes {
         load.send_for(Duration::from_millis(500), 500);
-        nodes.nodes[at].stop().unwrap();
+        node.stop().unwrap();
         load.send_for(Duration::from_millis(500), 500);
-        nodes.nodes[at].start().unwrap();
+        node.start().unwrap();
         wait_in_sync(&bootstrap, "t", 3);
     }
     let outcomes = load.finish();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chronik_base::NodeId;
 use chronik_client::protocol::messages::describe_configs::DescribeConfigsResourceResult as Config;
 use chronik_config::{Settings, TopicSetting, setting, topic_setting};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::configs::{data_loss, stated};
 
@@ -52,7 +52,7 @@ impl DynamicChange<'_> {
 /// The effects of a change on all nodes.
 #[derive(Default)]
 pub(super) struct NodeEffects {
-    pub(super) rows: Vec<Markup>,
+    pub(super) rows: Vec<Html>,
     pub(super) warnings: Vec<String>,
     pub(super) losses: Vec<String>,
 }
@@ -114,7 +114,7 @@ impl NodeEffects {
         });
     }
 
-    pub(super) fn table(&self) -> Markup {
+    pub(super) fn table(&self) -> Html {
         html! {
             @if !self.rows.is_empty() {
                 div.scroll { table.narrow {

@@ -3,7 +3,7 @@
 use chronik_http::ApiError;
 use chronik_records::RecordPart;
 use chronik_schema_registry::SchemaType;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::draft::{DraftField, FieldFormat, RecordDraft};
 use super::encoding::{EncodedDraft, EncodedPart, PartOrigin, RecordEncoder};
@@ -75,7 +75,7 @@ impl SchemaChoices {
     }
 
     /// Renders a field's format menu: the schemas, `plain`, and the current format.
-    fn menu(&self, name: &str, title: &str, current: FieldFormat, plain: &[FieldFormat]) -> Markup {
+    fn menu(&self, name: &str, title: &str, current: FieldFormat, plain: &[FieldFormat]) -> Html {
         let current = self.resolve(current);
         let schemas = self.versions.iter().map(|(id, _)| FieldFormat::Schema(*id));
         let mut formats: Vec<_> = schemas.chain(plain.iter().copied()).collect();
@@ -116,7 +116,7 @@ impl<'a> RecordEditor<'a> {
     }
 
     /// Renders the form. After a failed submission, `encoded` has the outcome of each field.
-    pub(super) fn render(&self, encoded: Option<&EncodedDraft>, problem: Option<&str>) -> Markup {
+    pub(super) fn render(&self, encoded: Option<&EncodedDraft>, problem: Option<&str>) -> Html {
         let Self { topic, draft, .. } = self;
         let path = format!("/console/topics/{topic}/produce");
         let header_formats = [FieldFormat::Text, FieldFormat::Escaped, FieldFormat::Hex];
@@ -153,7 +153,7 @@ impl<'a> RecordEditor<'a> {
     }
 
     /// Renders only the status lines.
-    pub(super) fn statuses(&self, encoded: &EncodedDraft) -> Markup {
+    pub(super) fn statuses(&self, encoded: &EncodedDraft) -> Html {
         html! {
             (self.part_status(RecordPart::Key, Some(&encoded.key)))
             (self.part_status(RecordPart::Value, Some(&encoded.value)))
@@ -161,7 +161,7 @@ impl<'a> RecordEditor<'a> {
         }
     }
 
-    fn part(&self, part: RecordPart, encoded: Option<&EncodedDraft>) -> Markup {
+    fn part(&self, part: RecordPart, encoded: Option<&EncodedDraft>) -> Html {
         use FieldFormat::{Crlf, Empty, Hex, Text};
         let (title, rows, placeholder, plain) = match part {
             RecordPart::Key => ("Key", 1, "null", &[Text, Crlf, Hex, Empty][..]),
@@ -183,7 +183,7 @@ impl<'a> RecordEditor<'a> {
         }
     }
 
-    fn part_status(&self, part: RecordPart, outcome: Option<&Result<EncodedPart, ApiError>>) -> Markup {
+    fn part_status(&self, part: RecordPart, outcome: Option<&Result<EncodedPart, ApiError>>) -> Html {
         let (choices, format) = (self.choices(part), self.draft.field(part).format);
         let skips_schema = matches!(format, FieldFormat::Text | FieldFormat::Crlf) && !self.draft.lacks(part);
         let size = |encoded: &[u8]| bytes(encoded.len() as u64);
@@ -209,7 +209,7 @@ impl<'a> RecordEditor<'a> {
         status(part.name(), content)
     }
 
-    fn headers_status(&self, error: Option<&ApiError>) -> Markup {
+    fn headers_status(&self, error: Option<&ApiError>) -> Html {
         let content = html! {
             @if let Some(error) = error { span.failing { (page::prose(&error.body().message)) } }
             @else if self.draft.headers.format == FieldFormat::Original { "The headers are copied, but cannot be edited here." }
@@ -218,11 +218,11 @@ impl<'a> RecordEditor<'a> {
     }
 }
 
-fn status(name: &str, content: Markup) -> Markup {
+fn status(name: &str, content: Html) -> Html {
     html! { p.editor-status id={ "record-" (name) "-status" } aria-live="polite" { (content) } }
 }
 
-fn text_area(name: &str, field: &DraftField, rows: usize, placeholder: &str, is_invalid: bool) -> Markup {
+fn text_area(name: &str, field: &DraftField, rows: usize, placeholder: &str, is_invalid: bool) -> Html {
     html! {
         textarea id={ "record-" (name) } name=(name) rows=(field.text.lines().count().clamp(rows, 24)) placeholder=(placeholder)
             spellcheck="false" autocapitalize="none" readonly[field.format == FieldFormat::Original]
