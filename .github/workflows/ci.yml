@@ -24,14 +24,10 @@ jobs:
       matrix:
         command: ${{ fromJSON(github.ref_type == 'tag' && '[".ci/run", "cargo xtask test --long dist"]' || '[".ci/run"]') }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v6
-        with:
-          go-version-file: tests/clients/go.mod
-          cache: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/toolchains
       - name: Install the tools
         run: sudo env "PATH=$PATH" .ci/install --long
       - name: Allow the namespaces that the installation tests create
@@ -39,7 +35,7 @@ jobs:
       # Some installation tests need root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ${{ matrix.command }}
       - if: endsWith(matrix.command, 'dist')
-        uses: actions/upload-artifact@v5
+        uses: actions/upload-artifact@v7
         with:
           name: chronik-${{ github.ref_name }}
           path: target/packages/

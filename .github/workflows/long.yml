@@ -24,10 +24,10 @@ jobs:
     env:
       SEED: ${{ inputs.seed }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/toolchains
       - name: Install the tools
         run: sudo env "PATH=$PATH" .ci/install --long
       - name: Allow the namespaces that the tests create

@@ -40,14 +40,21 @@ need() {
 }
 
 need_python() {
-  python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null ||
-    skip_suite "needs Python 3.11 or later with venv; run \`sudo apt-get install python3-venv\`"
+  python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 14))' 2>/dev/null ||
+    skip_suite "needs Python 3.14 or later with venv; run \`pyenv install 3.14\`, or see https://www.python.org/downloads"
   need flock:util-linux
 }
 
 need_node() {
-  { command -v npm && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; } >/dev/null 2>&1 ||
-    skip_suite "needs Node.js 20 or later with npm; run \`sudo apt-get install nodejs npm\`, or see https://nodejs.org"
+  { command -v npm && node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)'; } >/dev/null 2>&1 ||
+    skip_suite "needs Node.js 26 or later with npm; see https://nodejs.org/en/download"
+}
+
+need_java() {
+  [[ $(javac -version 2>&1) =~ javac\ ([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 25 ] ||
+    skip_suite "needs JDK 25 or later; see https://adoptium.net/installation"
+  [[ $(mvn -B -v 2>&1) =~ Apache\ Maven\ ([0-9]+)\.([0-9]+) ]] && ((BASH_REMATCH[1] > 3 || BASH_REMATCH[2] >= 10)) ||
+    skip_suite "needs Maven 3.10 or later; run \`sudo .ci/install\`, or see https://maven.apache.org/install.html"
 }
 
 need timeout:coreutils
@@ -127,16 +134,17 @@ install_or_skip() {
 
 # once FILE... -- COMMAND...   installs packages with COMMAND unless it already succeeded with the same FILEs.
 once() {
-  local files=() stamp=$work/installed
+  local files=() stamp=$work/installed expected
   while [ "$1" != -- ]; do
     files+=("$1")
     shift
   done
   shift
-  if [ -f "$stamp" ] && cat "${files[@]}" | cmp -s - "$stamp"; then return; fi
+  expected=$(cat "${files[@]}")
+  if [ -f "$stamp" ] && [ "$(<"$stamp")" = "$expected" ]; then return; fi
   rm -f "$stamp"
   install_or_skip "$@"
-  cat "${files[@]}" >"$stamp"
+  echo "$expected" >"$stamp"
 }
 
 # counted PASS_PATTERN FAIL_PATTERN COMMAND...   runs the tests and closes with "N passed, N failed" (and ", N skipped" if any).
@@ -169,7 +177,7 @@ counted() {
 # python_tests   installs requirements.txt into a virtual environment and runs the suite's pytest files.
 python_tests() {
   need_python
-  once "$here/requirements.txt" -- install_python_packages
+  once "$here/requirements.txt" <(python3 -V) -- install_python_packages
   export PYTHONPATH=$repo/tests/clients PYTHONDONTWRITEBYTECODE=1
   cd "$here"
   counted ' PASSED +\[' ' (FAILED|ERROR) +\[' "$work/venv/bin/python" -m pytest -v --tb=short --color=no --disable-warnings --show-capture=no \
@@ -185,7 +193,8 @@ install_python_packages() {
 # virtual_environment DIR PIP_ARGUMENT...   creates a virtual environment, and installs packages into it.
 # All suites share one pip, because installing it takes several seconds.
 virtual_environment() {
-  local pip=$CHRONIK_CLIENTS_DIR/pip
+  local pip
+  pip=$CHRONIK_CLIENTS_DIR/pip-$(python3 -c 'import sys; print(sys.implementation.cache_tag)')
   (flock 9 && { [ -x "$pip/bin/pip" ] || python3 -m venv "$pip"; }) 9>"$pip.lock" &&
     python3 -m venv --without-pip "$1" &&
     "$pip/bin/pip" --python "$1/bin/python" --quiet --disable-pip-version-check install --no-compile "${@:2}"
@@ -193,12 +202,12 @@ virtual_environment() {
 
 # enter_go_module   changes to the Go module in tests/clients, and selects the caches that the suites share.
 enter_go_module() {
-  # From 1.21 on, Go downloads the version that go.mod names.
-  [[ $(go version 2>/dev/null) =~ go1\.([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 21 ] ||
-    skip_suite "needs Go 1.21 or later; run \`sudo apt-get install golang-go\`, or see https://go.dev/dl"
   export GOMODCACHE=$CHRONIK_CLIENTS_DIR/go/modules GOCACHE=$CHRONIK_CLIENTS_DIR/go/build
   export GOFLAGS="-buildvcs=false -modcacherw -mod=readonly"
   cd "$repo/tests/clients"
+  # Inside the module, an older Go downloads and reports the version that go.mod names, if GOTOOLCHAIN allows it.
+  [[ $(go version 2>/dev/null) =~ go1\.([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 27 ] ||
+    skip_suite "needs Go 1.27 or later; see https://go.dev/dl"
   install_or_skip go mod download
 }
 
@@ -224,7 +233,7 @@ rust_tests() {
 # node_tests INSTALL_SETTING…   installs package-lock.json, with the given environment, and runs the suite's tests.js.
 node_tests() {
   need_node
-  once "$here/package.json" "$here/package-lock.json" -- install_node_packages "$@"
+  once "$here/package.json" "$here/package-lock.json" <(node -v) -- install_node_packages "$@"
   export NODE_PATH=$work/node_modules
   cd "$here"
   counted '^ *ok ' '^ *FAIL ' node --test-reporter="$repo/tests/clients/reporter.mjs" \
@@ -239,8 +248,7 @@ install_node_packages() {
 
 # java_tests SETTING…   runs the Maven project in tests/clients/java with these settings.
 java_tests() {
-  [[ $(javac -version 2>&1) =~ javac\ ([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 17 ] && command -v mvn >/dev/null ||
-    skip_suite "needs JDK 17 or later and Maven; run \`sudo apt-get install default-jdk-headless maven\`"
+  need_java
   project=$repo/tests/clients/java
   packages=$CHRONIK_CLIENTS_DIR/maven
   export project packages work

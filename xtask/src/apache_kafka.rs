@@ -88,7 +88,7 @@ impl KafkaDistribution {
         };
         ensure!(
             std::env::var_os("JAVA").is_some() || shell::is_installed("java"),
-            "cannot run Apache Kafka: java is not on PATH; install JDK 17 or later, or set JAVA"
+            "cannot run Apache Kafka: java is not on PATH; install JDK 25 or later, or set JAVA"
         );
         let distribution = Self { directory };
         if !distribution.directory.join("VERSION").is_file() {
@@ -151,7 +151,7 @@ fn is_before_4(version: &str) -> bool {
 /// Returns the artifacts of a broker and its logging.
 fn artifacts(version: &str) -> Vec<maven::Artifact<'_>> {
     if version.starts_with("2.1.") {
-        // Its own ZooKeeper client cannot connect on Java 17. This one also provides the logging.
+        // Its own ZooKeeper client cannot connect on Java 17 or later. This one also provides the logging.
         return vec![
             ("org.apache.kafka", "kafka_2.12", version),
             ("org.apache.zookeeper", "zookeeper", "3.5.9"),

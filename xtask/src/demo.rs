@@ -104,7 +104,7 @@ fn data_sets() -> Result<PathBuf> {
         return Ok(data);
     }
     if !shell::is_installed("npm") {
-        bail!("cannot download the demo data ({DATA_PACKAGE}): npm is missing; install Node.js 20 or later");
+        bail!("cannot download the demo data ({DATA_PACKAGE}): npm is missing; install Node.js 26 or later");
     }
     shell::step(&format!("installing the data sets of {DATA_PACKAGE} {DATA_VERSION} with npm"));
     std::fs::create_dir_all(&home).with_context(|| format!("creating {}", home.display()))?;

@@ -22,14 +22,14 @@ const BUILD: &[Toolchain] = &[
 
 /// The toolchains of the client suites, by the names that `--without` accepts. A suite checks its other tools.
 const CLIENTS: &[Toolchain] = &[
-    Toolchain { name: "python", programs: &["python3"], comes_with: "Python 3" },
+    Toolchain { name: "python", programs: &["python3"], comes_with: "Python 3.14 or later" },
     Toolchain {
         name: "java",
         programs: &["java", "javac", "mvn"],
-        comes_with: "a JDK 17 or later and Maven",
+        comes_with: "JDK 25 and Maven 3.10, or later versions",
     },
-    Toolchain { name: "node", programs: &["node", "npm"], comes_with: "Node.js 20 or later" },
-    Toolchain { name: "go", programs: &["go"], comes_with: "Go 1.21 or later" },
+    Toolchain { name: "node", programs: &["node", "npm"], comes_with: "Node.js 26 or later" },
+    Toolchain { name: "go", programs: &["go"], comes_with: "Go 1.27 or later" },
 ];
 
 /// Returns one message per missing build toolchain.

@@ -2,7 +2,7 @@
 # Migrations from Apache Kafka. `cargo xtask link-test` starts Kafka, and then this script.
 source "$(dirname "$0")/../common.sh"
 [ -n "${RUN_DIRECTORY:-}" ] || die "run this suite with \`cargo xtask link-test\`"
-need javac:default-jdk-headless
+need_java
 source "$here/python.sh"
 
 enter_go_module

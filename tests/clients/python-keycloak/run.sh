@@ -2,7 +2,7 @@
 # Single sign-on with Keycloak, over https.
 source "$(dirname "$0")/../common.sh"
 [ -n "${BROKER:-}" ] || skip_suite "starts its own brokers; set CHRONIK_BIN instead of BOOTSTRAP"
-need java:default-jdk-headless mvn:maven
+need_java
 version=26.7.3
 export KEYCLOAK_HOME=$work/keycloak-$version
 

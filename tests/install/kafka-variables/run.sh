@@ -8,7 +8,7 @@ need kcat ip:iproute2 openssl
 # The files use fixed ports and host names, so the tests get their own network and /etc/hosts.
 isolate=(unshare --user --map-root-user --net --mount)
 if [ -z "${ISOLATED:-}" ] && "${isolate[@]}" ip link add name probe type veth 2>/dev/null; then
-  once "$here/requirements.txt" -- install_python_packages
+  once "$here/requirements.txt" <(python3 -V) -- install_python_packages
   exec env ISOLATED=1 CHRONIK_BIN="$BROKER" CHRONIK_CLIENTS_DIR="$CHRONIK_CLIENTS_DIR" "${isolate[@]}" "$0" "$@"
 fi
 python_tests "$@"

@@ -5,7 +5,7 @@
 source "$(dirname "$0")/../kit.sh"
 need_node
 need_to_package curl
-once "$here/package.json" "$here/package-lock.json" -- install_node_packages npm_config_ignore_scripts=true
+once "$here/package.json" "$here/package-lock.json" <(node -v) -- install_node_packages npm_config_ignore_scripts=true
 artifacts npm
 
 # The clients and tools are installed only once. Node finds them in the parent directory.

@@ -5,7 +5,7 @@
 source "$(dirname "$0")/../kit.sh"
 need_python
 need_to_package
-once "$here/requirements.txt" -- install_python_packages
+once "$here/requirements.txt" <(python3 -V) -- install_python_packages
 artifacts wheel
 PACKAGE=$(echo "$DIST"/chronik-*_"$(uname -m)".whl)
 export PACKAGE
