@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures a share group's delayed records and single acknowledgements, and prints the figures as JSON.
 
-Needs Linux, Python 3.10 and confluent-kafka.
+Needs Linux, Python 3.14 and confluent-kafka.
 """
 
 import argparse

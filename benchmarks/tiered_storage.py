@@ -11,7 +11,7 @@
   slow     requests for partitions that get a small record in every upload interval, against --baseline
   memory   idle memory with tiering off, against --baseline
 
-Needs Linux, Python 3.10, confluent-kafka and MinIO (conda-forge's minio-server). --kafka-home is the directory that
+Needs Linux, Python 3.14, confluent-kafka and MinIO (conda-forge's minio-server). --kafka-home is the directory that
 `cargo xtask bench` downloads, with the test-fixtures jar of the same version added:
 
     mvn dependency:copy -Dartifact=org.apache.kafka:kafka-storage:4.4.0:jar:test-fixtures -DoutputDirectory=target/kafka/libs
