@@ -103,7 +103,7 @@ func TestDescribeAndAlterConfigs(t *testing.T) {
 		t.Fatalf("found %v", found)
 	}
 	mustBe(t, "invalid", kerr.InvalidConfig, alter(kadm.SetConfig, "max.message.bytes", "-5"))
-	whole := []kadm.AlterConfig{{Name: "retention.ms", Value: kadm.StringPtr("7000")}}
+	whole := []kadm.AlterConfig{{Name: "retention.ms", Value: new("7000")}}
 	_, err := admin.AlterTopicConfigsState(within(t), whole, topic)
 	mustBe(t, "state", nil, err)
 	found = topicConfig(t, admin, topic)

@@ -99,8 +99,7 @@ func messages(topic string, first, last int) []*sarama.ProducerMessage {
 func produce(t *testing.T, producer sarama.SyncProducer, all []*sarama.ProducerMessage) {
 	t.Helper()
 	if err := producer.SendMessages(all); err != nil {
-		var failed sarama.ProducerErrors
-		if errors.As(err, &failed) {
+		if failed, ok := errors.AsType[sarama.ProducerErrors](err); ok {
 			err = failed[0].Err
 		}
 		t.Fatal(err)
