@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Installs Azurite with the Node.js version that it needs, and runs the tests on it.
+# Installs Azurite, and runs the tests on it.
 source "$(dirname "$0")/../common.sh"
-command -v micromamba >/dev/null || die "needs micromamba, to install Node.js 22"
-prefix=$CHRONIK_CLIENTS_DIR/azurite
+need_node
+version=3.38.0
+prefix=$CHRONIK_CLIENTS_DIR/azurite-$version
 export PATH=$prefix/bin:$PATH
 if [ ! -x "$prefix/bin/azurite-blob" ]; then
-  micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge nodejs=22
-  npm install --global --prefix "$prefix" --ignore-scripts --no-audit --no-fund --loglevel=error azurite@3.37.0
+  npm install --global --prefix "$prefix" --ignore-scripts --no-audit --no-fund --loglevel=error "azurite@$version"
 fi
 python_tests long_azurite.py "$@"
