@@ -35,6 +35,9 @@ const page = (body) => `<!doctype html><html lang="en"><title>Provider</title><l
  */
 async function startProvider(consoleOrigin) {
   const { default: Provider } = await import(require.resolve('oidc-provider'))
+  const { createMemoryAdapter } = await import(require.resolve('oidc-provider/lib/adapters/memory_adapter.js'))
+  // Keeps the sessions when a key rotation builds a new provider.
+  const adapter = createMemoryAdapter()
   const port = await freePort()
   const issuer = `http://localhost:${port}`
   let signingKey = newKey()
@@ -66,6 +69,7 @@ async function startProvider(consoleOrigin) {
   function build() {
     const { kid, key } = signingKey
     const built = new Provider(issuer, {
+      adapter,
       clients: [
         {
           client_id: 'console',
