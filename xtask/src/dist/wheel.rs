@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use std::fs;
 use std::path::PathBuf;
 
-const TOOLS: &[&str] = &["wheel==0.48.0", "packaging==26.3"];
+const TOOLS: &[&str] = &["wheel==0.48.0", "packaging==26.4"];
 
 /// Builds the wheel in `release.out`, and returns its path.
 pub fn build(release: &Release) -> Result<PathBuf> {
