@@ -6,8 +6,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-const DEPENDENCY: &str = "debug/deps/libtokio-1.rlib";
-const OWN_CRATE: &str = "debug/deps/libchronik_log-1.rlib";
+const DEPENDENCY: &str = "debug/build/tokio/1/out/libtokio-1.rlib";
+const OWN_CRATE: &str = "debug/build/chronik-log/1/out/libchronik_log-1.rlib";
 
 /// Runs the script in `directory`, where its cache is `cache`.
 fn cache(directory: &Path, action: &str, target: &str) {
@@ -23,7 +23,7 @@ fn create(path: &Path) {
 }
 
 fn save_a_build(directory: &Path) {
-    for file in [DEPENDENCY, OWN_CRATE, "debug/build/ring-1/out", "debug/.fingerprint/tokio-1/lib"] {
+    for file in [DEPENDENCY, OWN_CRATE] {
         create(&directory.join("built").join(file));
     }
     cache(directory, "save", "built");

@@ -28,7 +28,8 @@ pub fn beside_this_test() -> Result<PathBuf> {
         return Ok(binary.into());
     }
     let test = std::env::current_exe().context("locating the test binary")?;
-    let binary = test.ancestors().nth(2).context("the test binary is not in deps/")?.join("chronik");
+    let build = test.ancestors().find(|directory| directory.ends_with("build"));
+    let binary = build.context("the test binary is not in Cargo's build/")?.with_file_name("chronik");
     if !binary.exists() {
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let built = Command::new(cargo).args(["build", "-q", "-p", "chronik-cli"]).status();
