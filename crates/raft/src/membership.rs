@@ -67,6 +67,9 @@ impl RaftNode {
             return Err(error.into());
         }
         let (status, ids) = (self.status(), BTreeSet::from([raft_id(id)]));
+        if status.changing {
+            return Err(ChangeError::InProgress);
+        }
         if status.learners.contains_key(&id) {
             return self.change(ChangeMembers::RemoveNodes(ids)).await;
         }
@@ -95,8 +98,9 @@ impl RaftNode {
         match changed.map_err(|_| WriteError::TimedOut { waited_ms: timeout.as_millis() as u64 })? {
             Ok(response) => {
                 // openraft responds before it publishes its metrics, from which the status and the next change are made.
-                let is_published =
-                    |metrics: &Metrics| *metrics.membership_config.log_id() >= Some(response.log_id);
+                let is_published = |metrics: &Metrics| {
+                    *metrics.committed_membership_config.log_id() >= Some(response.log_id)
+                };
                 drop(core.raft.wait(Some(timeout)).metrics(is_published, "membership change").await);
                 Ok(())
             }

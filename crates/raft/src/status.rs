@@ -56,7 +56,7 @@ pub struct RaftStatus {
     pub log_bytes: u64,
     /// The voters with their addresses.
     pub voters: BTreeMap<NodeId, String>,
-    /// True while the voters change.
+    /// True while the voters change, so that `voters` may not last.
     pub changing: bool,
     /// Nodes that get the log and have no vote.
     pub learners: BTreeMap<NodeId, String>,
@@ -85,6 +85,14 @@ pub struct FollowerStatus {
     pub last_response_ago: Option<Duration>,
     /// The error of the last call.
     pub problem: Option<String>,
+}
+
+/// One voter is added or removed with a single entry, which takes effect at once but can be truncated. Other changes first
+/// commit an entry with both sets of voters, and are then certain to complete.
+fn are_voters_changing(metrics: &Metrics) -> bool {
+    let [effective, committed] = [&metrics.membership_config, &metrics.committed_membership_config]
+        .map(|config| config.membership().get_joint_config());
+    effective.len() > 1 || (committed.len() == 1 && committed != effective)
 }
 
 impl Core {
@@ -125,7 +133,7 @@ impl Core {
             purged: count(metrics.purged.map(|id| id.index)),
             log_bytes: self.log.file_bytes(),
             voters: nodes(true),
-            changing: membership.get_joint_config().len() > 1,
+            changing: are_voters_changing(&metrics),
             learners: nodes(false),
             followers: if leads { self.followers(&metrics) } else { Vec::new() },
             majority_acknowledged_ago: if leads {

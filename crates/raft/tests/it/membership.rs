@@ -51,6 +51,19 @@ async fn a_removed_voter_is_not_disruptive_and_can_be_added_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removal_is_in_progress_until_it_is_committed() {
+    let cluster = Cluster::of([1, 2, 3]).await;
+    let leader = cluster.leader().await;
+    let (node, gone) = (&cluster.nodes[&leader], (1..=3).find(|id| *id != leader).expect("a follower"));
+    cluster.write(vec![ids(1)]).await;
+    let entries = node.status().last_log;
+    cluster.network.isolate(leader, [1, 2, 3]);
+    assert!(node.remove_voter(gone).await.is_err());
+    // On a stalled machine, the leader can notice its isolation before it begins.
+    assert_eq!(node.status().changing, node.status().last_log > entries);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_changes_are_rejected_with_a_reason() {
     let mut cluster = Cluster::of([1]).await;
     let node = cluster.nodes[&1].clone();
