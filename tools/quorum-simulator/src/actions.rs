@@ -1,7 +1,7 @@
 //! Operator actions, each run between faults.
 
 use chronik_base::Clock;
-use chronik_quorum::{RecoveryOptions, read_metadata, recover, set_cluster_id};
+use chronik_quorum::{Quorum, RecoveryOptions, read_metadata, recover, set_cluster_id};
 use chronik_simulated_disk::Crash;
 use chronik_simulation_host::trace::fail;
 
@@ -244,6 +244,26 @@ impl Cluster {
         world.start(machine);
     }
 
+    /// Sometimes kills the leader during a voter change, which random faults hardly ever hit.
+    async fn interrupt_voter_change(&self) {
+        let find = |is_wanted: fn(&Quorum) -> bool| {
+            self.voters
+                .iter()
+                .copied()
+                .find(|voter| self.quorum(*voter).is_some_and(|quorum| is_wanted(&quorum)))
+        };
+        for _ in 0..if self.world.chance(20) { 2_000 } else { 0 } {
+            if find(|quorum| !quorum.is_leader() && quorum.status().raft.is_some_and(|raft| raft.is_changing))
+                .is_some()
+            {
+                return find(Quorum::is_leader)
+                    .into_iter()
+                    .for_each(|leader| self.world.kill(leader, Crash::Kill));
+            }
+            sleep_ms(1).await;
+        }
+    }
+
     /// Runs `add-voter` or `remove-voter` during faults, and retries until it succeeds.
     async fn change_voters(&mut self, adds: bool) {
         let world = self.world.clone();
@@ -268,7 +288,7 @@ impl Cluster {
             sleep_ms(world.within(0..1500)).await;
             change().await
         };
-        let (mut is_done, ()) = tokio::join!(first, self.faults(4));
+        let (mut is_done, ..) = tokio::join!(first, self.faults(4), self.interrupt_voter_change());
         for _ in 0..60 {
             if !is_done {
                 self.heal();
@@ -303,6 +323,7 @@ impl Cluster {
             world.kill(old[0], Crash::Kill);
             world.start(old[0]);
         }
+        self.interrupt_voter_change().await;
     }
 
     /// A follower is promoted, whether or not the voter is really gone.
