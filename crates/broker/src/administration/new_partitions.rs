@@ -1,8 +1,9 @@
 //! Commits new topics and partitions. This node assigns their replicas, and a broker may be fenced before the quorum
 //! commits that assignment.
 
+use chronik_base::ErrorCode;
 use chronik_context::assignment::automatic_uncordoned;
-use chronik_meta::{Command, Image, MetaError, Results};
+use chronik_meta::{Command, Image, Results};
 
 use super::{Administration, NO_TIMEOUT, NewPartitions};
 
@@ -22,7 +23,9 @@ impl Administration {
         for _ in 0..RETRIES_MAX {
             let mut stale: Vec<_> = planned.iter().zip(&mut results).collect();
             stale.retain(|(plan, result)| {
-                !plan.is_manual && matches!(result, Err(MetaError::AssignedToFenced { .. }))
+                // A rejection from another node has only a code and a message.
+                !plan.is_manual
+                    && result.as_ref().is_err_and(|error| error.code() == ErrorCode::InvalidReplicaAssignment)
             });
             if stale.is_empty() {
                 break;

@@ -391,7 +391,8 @@ async fn automatic_assignments_succeed_while_a_broker_is_fenced() {
     let mut clients = tokio::task::JoinSet::new();
     for number in 0..16 {
         let options = ClientOptions { bootstrap: bootstrap.clone(), ..ClientOptions::default() };
-        let progress = progress.clone();
+        // A follower forwards its requests, and gets only the code and message of a rejection.
+        let (progress, target) = (progress.clone(), [leader, (leader + 1) % 3 + 1][number % 2]);
         clients.spawn(async move {
             let client = Client::connect(options).await.unwrap();
             for round in 0..6 {
@@ -403,12 +404,12 @@ async fn automatic_assignments_succeed_while_a_broker_is_fenced() {
                     ..CreatableTopic::default()
                 };
                 let create = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
-                let result = &client.send(To::Broker(leader), &create).await.unwrap().topics[0];
+                let result = &client.send(To::Broker(target), &create).await.unwrap().topics[0];
                 assert_eq!(result.error_code, 0, "{:?}", result.error_message);
                 progress.send(()).unwrap();
                 let topics = vec![CreatePartitionsTopic { name, count: 6, assignments: None }];
                 let grow = CreatePartitionsRequest { topics, ..CreatePartitionsRequest::default() };
-                let result = &client.send(To::Broker(leader), &grow).await.unwrap().results[0];
+                let result = &client.send(To::Broker(target), &grow).await.unwrap().results[0];
                 assert_eq!(result.error_code, 0, "{:?}", result.error_message);
             }
         });
