@@ -266,10 +266,15 @@ impl LogFile {
         if self.last.is_none_or(|last| last.index <= upto.index) {
             self.last = Some(upto);
         }
-        for first in self.segments.drain(..self.removable(upto.index)) {
-            self.host.disk().remove(&first.path)?;
+        let removed = Vec::from_iter(self.segments.drain(..self.removable(upto.index)));
+        let Some((newest, older)) = removed.split_last() else { return Ok(()) };
+        // Replay starts after the last gap, and an older segment may not be readable without its predecessor. So the gap
+        // must be durable first.
+        self.host.disk().remove(&newest.path)?;
+        if self.durable && !older.is_empty() {
+            self.flush_directory()?;
         }
-        Ok(())
+        older.iter().try_for_each(|segment| self.host.disk().remove(&segment.path))
     }
 
     /// Returns the number of leading segments that can be deleted. All their entries must be purged, and no later frame
@@ -357,15 +362,18 @@ impl LogFile {
         }
         if self.durable {
             file.sync_data().map_err(flush_failed)?;
-            // If the directory cannot even be opened for the fsync, nothing is in doubt: the segment is created again
-            // later.
-            self.host.flush_folder(&self.directory).map_err(|error| {
-                if are_too_many_open(&error.source) { error.source } else { flush_failed(error.source) }
-            })?;
+            self.flush_directory()?;
         }
         self.segments.push_back(segment);
         self.active = Some(file);
         Ok(())
+    }
+
+    /// If the directory cannot even be opened for the fsync, nothing is in doubt, and the error is transient.
+    fn flush_directory(&self) -> io::Result<()> {
+        self.host.flush_folder(&self.directory).map_err(|error| {
+            if are_too_many_open(&error.source) { error.source } else { flush_failed(error.source) }
+        })
     }
 }
 

@@ -2,7 +2,10 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
+use chronik_files::Host;
+use chronik_simulated_disk::{Crash, SimulatedDisk};
 use openraft::EntryPayload;
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -199,6 +202,41 @@ fn a_missing_segment_is_damage_unless_the_snapshot_has_it() {
     fs::write(path, &bytes[..bytes.len() - 1]).expect("written");
     let error = LogFile::open(&options, Some(log_id(1, 11))).map(drop).expect_err("it is torn").to_string();
     assert!(error.contains("a later segment exists"), "{error}");
+}
+
+/// Each segment starts by truncating an entry of the previous one, so it cannot be replayed without that.
+#[test]
+fn a_crash_at_every_step_of_a_purge_leaves_a_readable_log() {
+    let options = |disk: &SimulatedDisk| StorageOptions {
+        host: Host::on(Arc::new(disk.clone())),
+        durable: true,
+        ..StorageOptions::for_test(Path::new("/raft"), 300)
+    };
+    for operations in 1.. {
+        let disk = SimulatedDisk::new(operations);
+        options(&disk).host.make_folder(Path::new("/raft"), true).expect("created");
+        let (mut log, _) = LogFile::open(&options(&disk), None).expect("opens");
+        let mut model = Model::default();
+        for term in 1..=4 {
+            append(&mut log, &mut model, term, 3, 100);
+            let removed = model.entries.pop().expect("an entry");
+            log.truncate(removed.log_id.index, model.last()).expect("truncated");
+        }
+        append(&mut log, &mut model, 5, 3, 100);
+        let snapshot = model.last();
+        append(&mut log, &mut model, 5, 1, 100);
+        disk.stop_after(operations);
+        let is_complete = log.purge(snapshot.expect("an entry")).is_ok() && !disk.is_stopped();
+        for crash in [Crash::Kill].into_iter().chain([Crash::PowerLoss; 16]) {
+            let (_, replayed) = LogFile::open(&options(&disk.copy(crash)), snapshot)
+                .unwrap_or_else(|error| panic!("{crash:?} after {operations} operations: {error}"));
+            assert_eq!(replayed.entries.back(), model.entries.last());
+        }
+        if is_complete {
+            assert_eq!(disk.files().len(), 1, "{:?}", disk.files());
+            break;
+        }
+    }
 }
 
 #[test]
