@@ -60,7 +60,7 @@ pub(crate) fn remove_indexes(
 }
 
 /// Replaces the segments `old` with `swap`, whose data and name are durable, giving it base offset `first`. It opens
-/// no file, and completes even if an fsync fails, because readers need the new segment once the old ones are gone.
+/// no file, because readers need the new segment once the old ones are gone. After an error, recovery completes it.
 pub(crate) fn exchange(
     disk: &dyn Disk,
     sync_dir: &SyncDir<'_>,
@@ -72,13 +72,13 @@ pub(crate) fn exchange(
         disk.remove(&swap.with_file_name(log_name(base)))?;
     }
     // Recovery removes the old segments only if it finds the swap file's name, so that must outlast them.
-    let synced = sync_dir();
+    sync_dir()?;
     if disk.file_len(swap)? > 0 {
         disk.rename(swap, &swap.with_file_name(log_name(first)))?;
     } else {
         disk.remove(swap)?;
     }
-    synced.and_then(|()| sync_dir())
+    sync_dir()
 }
 
 #[cfg(test)]

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use crate::common::*;
 use bytes::Bytes;
 use chronik_log::disk::{Disk, OpenMode};
-use chronik_log::{CleanerOptions, CleanupPolicy, LogManager, LogOptions, PartitionLog, PartitionOptions};
+use chronik_log::{
+    CleanerOptions, CleanupPolicy, LogManager, LogOptions, PartitionLog, PartitionOptions, StorageState,
+};
 use chronik_records::{Batch, BatchBuilder, BatchOptions, Compression};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
@@ -302,6 +304,38 @@ fn a_merge_that_can_open_no_more_files_survives_a_power_loss() {
         for _ in 0..4 {
             let manager = open(&disk.copy(Crash::PowerLoss));
             check(&manager.partition(&key(0)).unwrap(), &last);
+        }
+    }
+}
+
+#[test]
+fn a_merge_that_meets_an_io_error_survives_a_power_loss() {
+    let filled = SimulatedDisk::new(1);
+    let manager = open(&filled);
+    let log = manager.create_partition(key(0), options()).unwrap();
+    let last = fill(&log, 100, 30, 3);
+    flush(&manager, &log);
+    manager.close().unwrap();
+    let merging = topic(PartitionOptions { segment_bytes: 1 << 20, ..(*options()).clone() });
+    for uses in 1.. {
+        let disk = filled.copy(Crash::Kill);
+        let manager = open(&disk);
+        let log = manager.create_partition(key(0), merging.clone()).unwrap();
+        manager.checkpoint().unwrap();
+        let before = disk.uses();
+        disk.fail_after(uses);
+        manager.clean(10_000);
+        if disk.uses() - before <= uses {
+            break;
+        }
+        if manager.state() == StorageState::Writable {
+            check(&log, &last);
+        }
+        for _ in 0..8 {
+            let manager = open(&disk.copy(Crash::PowerLoss));
+            let log = manager.partition(&key(0)).unwrap();
+            check(&log, &last);
+            assert!(!log.is_damaged() && log.offline().is_none(), "{uses}");
         }
     }
 }

@@ -216,8 +216,16 @@ pub(crate) fn replace_segments(
         log.mark_dirty(&mut state);
         log.recount(&state);
     }
+    let failed = || LogError::io("swap segments in", &dir);
     let exchanged = crate::swap::exchange(disk, &sync_dir, swap, base, old.iter().map(|s| s.base));
     drop(sync_dir);
+    let exchanged = exchanged.map_err(failed());
+    if let Err(error) = &exchanged
+        && let Ok(housekeeper) = log.shared.housekeeper()
+    {
+        // The files may no longer match the log's state. Only recovery can complete the swap.
+        housekeeper.storage_failed(&error.to_string());
+    }
     for segment in old {
         for kind in [FileKind::Log, FileKind::Index] {
             log.shared.files.forget(file_key(log, segment.base, kind));
@@ -230,7 +238,7 @@ pub(crate) fn replace_segments(
         // This also removes leftovers from earlier passes.
         crate::swap::finish_swaps(disk, &dir)
     };
-    let finished = exchanged.and_then(|()| finish());
+    let finished = exchanged.and_then(|()| finish().map_err(failed()));
     // Also after an error, so that readers that saw the intermediate state retry. A missing index is rebuilt then.
     log.lock().reads.invalidate();
     log.lock().integrity.on_rewrite(|range| old.iter().any(|segment| segment.base == range.segment));
@@ -238,6 +246,5 @@ pub(crate) fn replace_segments(
     if let Some(last) = old.last() {
         log.evict(last.end);
     }
-    finished.map_err(LogError::io("swap segments in", &dir))?;
-    Ok(true)
+    finished.map(|()| true)
 }
