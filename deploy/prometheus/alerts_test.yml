@@ -161,6 +161,22 @@ tests:
               summary: "The disk of a has less than 10% free space"
               description: "Writes are rejected once the disk is full."
 
+  - name: a disk that fills up, and one that stays as full
+    interval: 1m
+    input_series:
+      - {series: 'chronik_disk_size_bytes{instance="a"}', values: 10000x60}
+      - {series: 'chronik_disk_free_bytes{instance="a"}', values: 2500-5x60}
+      - {series: 'chronik_disk_size_bytes{instance="b"}', values: 10000x60}
+      - {series: 'chronik_disk_free_bytes{instance="b"}', values: 2500x60}
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: ChronikDiskFillsUp
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "The disk of a will be full within a day at the current rate"
+              description: "Reduce retention, or add disks or nodes."
+
   - name: acknowledgement timeouts
     interval: 30s
     input_series:

@@ -16,7 +16,10 @@ cat >"$work/prometheus.yml" <<END
 global: {scrape_interval: 1s, evaluation_interval: 1s}
 rule_files: [$rules/alerts.yml]
 scrape_configs:
-  - {job_name: chronik, static_configs: [{targets: ["$BOOTSTRAP"]}]}
+  - job_name: chronik
+    static_configs: [{targets: ["$BOOTSTRAP"]}]
+    # Free space depends on the machine. alerts_test.yml covers its alerts.
+    metric_relabel_configs: [{source_labels: [__name__], regex: 'chronik_.*_free_bytes', action: drop}]
 END
 prometheus --config.file="$work/prometheus.yml" --storage.tsdb.path="$work/data" \
   --web.listen-address=127.0.0.1:0 >"$work/prometheus.log" 2>&1 &
