@@ -107,6 +107,9 @@ enum TopicCommand {
         /// Do not fail if a topic does not exist
         #[arg(long)]
         if_exists: bool,
+        /// Delete a tiered topic even if an open transaction keeps its last records from being uploaded for a restore
+        #[arg(long)]
+        force: bool,
     },
     /// Bring back a deleted tiered topic, or an earlier state of one, from the object store
     Restore(TopicRestoreArgs),
@@ -185,7 +188,9 @@ pub fn run(args: &TopicArgs) -> ExitCode {
             TopicCommand::Restore(restore) => topic_restore::run(&args.cluster, restore).await,
             TopicCommand::Alter(alter) => self::alter(args, &client, alter).await,
             TopicCommand::Empty { names } => empty(args, &client, names).await,
-            TopicCommand::Delete { names, if_exists } => delete(args, &client, names, *if_exists).await,
+            TopicCommand::Delete { names, if_exists, force } => {
+                delete(args, &client, names, *if_exists, *force).await
+            }
         }
     })
 }
@@ -317,10 +322,11 @@ async fn delete(
     client: &Client,
     names: &[String],
     if_exists: bool,
+    force: bool,
 ) -> anyhow::Result<ExitCode> {
     let mut rejections = RejectionCounter::default();
     let mut deleted = Vec::new();
-    for (name, outcome) in client.delete_topics(names).await? {
+    for (name, outcome) in client.delete_topics_with(names, force).await? {
         let is_gone = |error: &ClientError| error.code() == Some(ErrorCode::UnknownTopicOrPartition);
         match outcome {
             Err(error) if is_gone(&error) && if_exists => {}

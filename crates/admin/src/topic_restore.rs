@@ -32,6 +32,9 @@ pub struct TopicRestoreArgs {
     /// Verify all checksums, and omit the records of missing or corrupt objects instead of failing
     #[arg(long)]
     skip_damaged: bool,
+    /// Only restore the groups' offsets and queues, in the topic that an interrupted restore has created
+    #[arg(long, conflicts_with_all = ["config", "skip_damaged"])]
+    groups_only: bool,
 }
 
 /// Requests the restore until it has ended, and reports each partition.
@@ -43,6 +46,7 @@ pub async fn run(connect: &ConnectArgs, args: &TopicRestoreArgs) -> anyhow::Resu
         at_ms: args.at,
         dry_run: args.dry_run,
         skip_damaged: args.skip_damaged,
+        groups_only: args.groups_only,
         configs: config_changes::review(&args.config, &[]).into_iter().collect(),
     };
     let response = loop {
@@ -60,10 +64,14 @@ pub async fn run(connect: &ConnectArgs, args: &TopicRestoreArgs) -> anyhow::Resu
     if connect.json {
         output::json(&response);
     } else {
-        restore_report::print(&response.partitions);
+        if !args.groups_only {
+            restore_report::print(&response.partitions);
+            output::line("");
+        }
         output::line(&format!(
-            "\n{} the {} topic {}{} from {}",
+            "{} {}the {} topic {}{} from {}",
             if response.done { "restored" } else { "would restore" },
+            if args.groups_only { "the groups of " } else { "" },
             if response.was_deleted { "deleted" } else { "existing" },
             args.name,
             args.new_name.as_ref().map(|name| format!(" as {name}")).unwrap_or_default(),

@@ -83,6 +83,14 @@ impl Client {
     /// # Errors
     /// Fails if the request gets no response.
     pub async fn delete_topics(&self, names: &[String]) -> Result<Outcomes, ClientError> {
+        self.delete_topics_with(names, false).await
+    }
+
+    /// Like [`Self::delete_topics`]. With `force`, Chronik also deletes topics that it could not restore whole.
+    ///
+    /// # Errors
+    /// Fails if the request gets no response.
+    pub async fn delete_topics_with(&self, names: &[String], force: bool) -> Result<Outcomes, ClientError> {
         let make = |version| {
             let by_name =
                 |name: &String| DeleteTopicState { name: Some(Str::from(name)), ..Default::default() };
@@ -92,7 +100,7 @@ impl Client {
             } else {
                 (Vec::new(), names.iter().map(Str::from).collect())
             };
-            DeleteTopicsRequest { topics, topic_names, timeout_ms: self.timeout_ms() }
+            DeleteTopicsRequest { topics, topic_names, timeout_ms: self.timeout_ms(), force }
         };
         let response = self.send_up_to(To::Controller, i16::MAX, make).await?;
         let outcomes = response.responses.iter().map(|topic| {

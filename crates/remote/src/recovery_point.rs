@@ -28,7 +28,7 @@ pub struct PartitionCut {
     /// The producer id and first offset of each transaction that was open.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub open: Vec<(i64, i64)>,
-    /// The records that follow the remote log.
+    /// The records that follow the remote log. Before a deletion, they may include open transactions.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tail: Option<BundledTail>,
     /// Whether the partition had more committed records, or may have: the point was written without waiting for them.
@@ -54,6 +54,16 @@ impl PartitionCut {
     /// Returns the offset below which no transaction was open.
     pub fn stable(&self) -> i64 {
         self.open.iter().map(|(_, first)| *first).fold(self.end, i64::min)
+    }
+
+    /// Returns the tail unless it has open transactions. Only this cut knows those, so nothing else may use such a tail.
+    pub fn stable_tail(&self) -> Option<BundledTail> {
+        self.tail.filter(|tail| tail.end() <= self.stable())
+    }
+
+    /// Returns whether the point lacks records that follow an open transaction.
+    pub fn ends_at_transaction(&self) -> bool {
+        self.incomplete && !self.open.is_empty() && self.tail.is_none_or(|tail| tail.end() < self.end)
     }
 
     /// Returns whether a log can have these offsets, and go on without an overflow.

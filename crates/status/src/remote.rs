@@ -93,6 +93,9 @@ pub struct TopicRestoreRequest {
     /// Topic configs that replace the restored ones.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub configs: BTreeMap<String, String>,
+    /// Only restore the groups' offsets and queues, in the topic that an interrupted restore has created.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub groups_only: bool,
 }
 
 /// The progress or the result of a [`TopicRestoreRequest`].

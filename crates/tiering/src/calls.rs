@@ -44,6 +44,12 @@ pub(crate) enum RemoteStorageCall {
         attempt: u64,
         number: u64,
     },
+    /// Like `Bundle`, for partitions with open transactions: from these offsets up to their cuts. Data format 7 has it.
+    BundleUnstable {
+        attempt: u64,
+        number: u64,
+        starts: PartitionOffsets,
+    },
     /// List the partitions without a DeleteRecords request since this attempt's cut.
     Undeleted {
         attempt: u64,
@@ -91,8 +97,15 @@ pub(crate) struct CutOptions {
 /// The response to [`RemoteStorageCall::Bundle`], by topic id and partition.
 pub(crate) type BundledTails = Vec<([u8; 16], i32, BundledTail)>;
 
-/// The response to [`RemoteStorageCall::LogEnds`], by topic id and partition.
-pub(crate) type LogEnds = Vec<([u8; 16], i32, i64)>;
+/// An offset by topic id and partition.
+pub(crate) type PartitionOffsets = Vec<([u8; 16], i32, i64)>;
+
+/// The response to [`RemoteStorageCall::LogEnds`].
+pub(crate) type LogEnds = PartitionOffsets;
+
+/// The response to [`RemoteStorageCall::Preserve`]: the topics that must not be deleted yet, and why. Earlier versions
+/// send `None`.
+pub(crate) type UnsavedTopics = Option<Vec<([u8; 16], String)>>;
 
 /// The response to [`RemoteStorageCall::Probe`].
 #[derive(Clone, Copy, Serialize, Deserialize)]

@@ -29,6 +29,8 @@ pub(crate) const INTERVAL_MIN_MS: u64 = 1_000;
 const JOIN_WAIT: Duration = Duration::from_secs(3);
 /// The metadata level and data format with bundles, merged segments, and the calls that version 0.2.0 rejects.
 const BUNDLE_LEVEL: FeatureLevel = 6;
+/// The data format whose bundles may have open transactions.
+const UNSTABLE_BUNDLE_FORMAT: u32 = 7;
 
 /// Runs [`CONCURRENCY`] tasks at a time. Returns their results in any order, or the first error.
 pub(crate) async fn concurrently<T: Send + 'static>(
@@ -78,6 +80,10 @@ impl TieringContext {
 
     pub(crate) fn has_bundle_format(&self) -> bool {
         self.metadata.image().data_format() >= BUNDLE_LEVEL.into()
+    }
+
+    pub(crate) fn bundles_open_transactions(&self) -> bool {
+        self.metadata.image().data_format() >= UNSTABLE_BUNDLE_FORMAT
     }
 
     pub(crate) fn is_old_node(&self, node: NodeId) -> bool {

@@ -91,7 +91,7 @@ async fn with_later_uploads(
             let tail = point
                 .as_ref()
                 .filter(|_| may_write)
-                .and_then(|point| point.cuts.get(&id)?.get(index as usize)?.tail);
+                .and_then(|point| point.cuts.get(&id)?.get(index as usize)?.stable_tail());
             searches.push(async move {
                 let later =
                     later_remote_log(&*store, PartitionPrefix::new(cluster, id, index), known, tail).await;
@@ -120,7 +120,8 @@ pub(crate) fn lost_topics<'a>(point: &'a RecoveryPoint, image: &'a Image) -> imp
         |topic: &Arc<Topic>| if is_tiered(&topic.name, &topic.configs) { topic.partitions.len() } else { 0 };
     let lacks_tail = |id: Uuid| {
         (0..).zip(point.cuts.get(&id).into_iter().flatten()).any(|(index, cut)| {
-            cut.tail.map(|tail| tail.end()) > image.remote_log(id, index).map(|log| log.uploaded_end())
+            cut.stable_tail().map(|tail| tail.end())
+                > image.remote_log(id, index).map(|log| log.uploaded_end())
         })
     };
     point

@@ -1,11 +1,11 @@
 //! Assembles the components, and is their interface to the broker.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{BoxFuture, ErrorCode, TopicId};
+use chronik_base::{BoxFuture, ErrorCode, TopicId, Uuid};
 use chronik_context::BorrowingFuture;
 use chronik_context::node_calls::JsonCall;
 use chronik_context::topic_names::is_tiered;
@@ -57,7 +57,7 @@ impl RemoteStorage {
         let read_replica = ReadReplica::new(&context, &state, &participant);
         let publisher = Publisher::new(&context, &state, &participant, &reporter, &read_replica);
         let collector = Collector::new(&context, &state);
-        let topic_restorer = TopicRestorer::new(&context, &collector);
+        let topic_restorer = TopicRestorer::new(&context, &collector, &participant);
         let maintenance = StoreMaintenance {
             context: context.clone(),
             state: state.clone(),
@@ -245,8 +245,13 @@ impl RemoteStorage {
     }
 
     /// Uploads the last records of topics that are about to be deleted, so that they can be restored whole. It takes at
-    /// most half of the request's `timeout_ms`, and a failure is only logged.
-    pub fn preserve(&self, topics: Vec<TopicId>, timeout_ms: i32) -> BorrowingFuture<'_, ()> {
+    /// most half of the request's `timeout_ms`. Returns the topics for which open transactions prevent that, with a message.
+    /// Other failures are only logged, because an outage must not prevent freeing space.
+    pub fn preserve(
+        &self,
+        topics: Vec<TopicId>,
+        timeout_ms: i32,
+    ) -> BorrowingFuture<'_, BTreeMap<TopicId, String>> {
         Box::pin(async move {
             let image = self.context.metadata.image();
             let tiered = topics.iter().filter(|id| {
@@ -257,7 +262,7 @@ impl RemoteStorage {
                 || self.context.settings.now().config.remote_deletion_delay_ms == Some(0)
                 || self.state.uploader().is_err()
             {
-                return;
+                return BTreeMap::new();
             }
             let wait = u64::try_from(timeout_ms / 2)
                 .ok()
@@ -269,9 +274,11 @@ impl RemoteStorage {
                     self.maintenance.preserve(&topics)
                 });
             let timed_out = |_| Err(TieringError::Unavailable("timed out".to_owned()));
-            if let Err(error) = tokio::time::timeout(wait, call).await.unwrap_or_else(timed_out) {
+            let unsaved = tokio::time::timeout(wait, call).await.unwrap_or_else(timed_out).unwrap_or_else(|error| {
                 tracing::warn!(%error, "failed to upload the last records of a deleted topic; a restore will lack them");
-            }
+                None
+            });
+            unsaved.into_iter().flatten().map(|(topic, cause)| (Uuid(topic), cause)).collect()
         })
     }
 

@@ -1,7 +1,7 @@
 //! This node's uploads and recovery points, and what it reports of them.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
 
 use chronik_base::TopicId;
 use chronik_base::sync::Mutex;
@@ -58,8 +58,8 @@ pub(crate) struct TieringState {
     uploader: Option<Arc<Uploader>>,
     /// Held while a recovery point is written or imported.
     pub(crate) latest: tokio::sync::Mutex<Option<RecoveryPoint>>,
-    /// Each deletion of topics holds a clone while it waits for a recovery point.
-    pub(crate) deletions: Arc<()>,
+    /// The topics of each deletion that waits for a recovery point.
+    deletions: Mutex<Vec<Weak<[TopicId]>>>,
     pub(crate) progress: Mutex<RecoveryProgress>,
     pub(crate) history: Mutex<RestorableHistory>,
     pub(crate) scrubber: RemoteScrubber,
@@ -73,7 +73,7 @@ impl TieringState {
             context: context.clone(),
             uploader,
             latest: tokio::sync::Mutex::default(),
-            deletions: Arc::default(),
+            deletions: Mutex::default(),
             progress: Mutex::default(),
             history: Mutex::default(),
             scrubber: RemoteScrubber::default(),
@@ -105,8 +105,16 @@ impl TieringState {
         self.progress.lock().point.insert(self.context.describe(point, time_ms)).clone()
     }
 
-    pub(crate) fn has_waiting_deletion(&self) -> bool {
-        Arc::strong_count(&self.deletions) > 1
+    /// Notes that the deletion of these topics waits for a recovery point, while the result lives.
+    pub(crate) fn begin_deletion(&self, topics: Arc<[TopicId]>) -> Arc<[TopicId]> {
+        let mut deletions = self.deletions.lock();
+        deletions.retain(|deletion| deletion.strong_count() > 0);
+        deletions.push(Arc::downgrade(&topics));
+        topics
+    }
+
+    pub(crate) fn topics_in_deletion(&self) -> BTreeSet<TopicId> {
+        self.deletions.lock().iter().filter_map(Weak::upgrade).flat_map(|topics| topics.to_vec()).collect()
     }
 
     pub(crate) fn is_latest_incomplete(&self) -> bool {

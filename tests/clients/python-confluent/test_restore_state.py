@@ -68,6 +68,132 @@ def test_an_open_transaction_in_another_topic_does_not_cost_a_deleted_topic_its_
     until("a complete point", lambda: cluster.run("storage", "status")["recovery_point"]["incomplete_partitions"] == 0)
 
 
+def transactional(cluster, name):
+    producer = cluster.producer(transactional_id=name)
+    producer.init_transactions(30)
+    producer.begin_transaction()
+    return producer
+
+
+def completeness(report):
+    return [one["records"] for one in report["partitions"]]
+
+
+@pytest.mark.parametrize("nodes, policy", [(1, "delete"), (1, "compact"), (3, "delete")])
+def test_a_deleted_topic_keeps_the_records_behind_its_own_open_transaction(start, nodes, policy):
+    cluster = start("cluster", ONLY_ON_SYNC, "--remote-segment-bytes=1MiB", nodes=nodes)
+    cluster.run("cluster", "status", "--wait")
+    cluster.create("events", **TIERED, cleanup_policy=policy)
+    cluster.produce("events", numbered(0, 10), key=b"first")
+    cluster.run("storage", "sync")
+    sink, source = transactional(cluster, "sink"), transactional(cluster, "source")
+    cluster.produce("events", [b"open"], sink, key=b"open")
+    cluster.produce("events", [b"aborted"], source, key=b"aborted")
+    source.abort_transaction(30)
+    source.begin_transaction()
+    cluster.produce("events", numbered(10, 90), source, key=b"later")
+    source.commit_transaction(30)
+    # The commit's marker is written before the next transaction's first record.
+    source.begin_transaction()
+    cluster.produce("events", [b"open too"], source, key=b"open")
+
+    cluster.run("topic", "delete", "events")
+    report = cluster.run("topic", "restore", "events", "--config=min.compaction.lag.ms=1h")
+    assert (completeness(report), report["partitions"][0]["aborted_transactions"]) == (["complete"], 2)
+    assert cluster.values("events") == numbered(0, 100)
+
+
+def test_a_deletion_that_cannot_save_the_records_behind_a_transaction_must_be_forced(start):
+    cluster = start("cluster", ONLY_ON_SYNC)
+    sink = transactional(cluster, "sink")
+    for topic in ["kept", "forced"]:
+        cluster.produce(cluster.create(topic, **TIERED), [b"open"], sink)
+        cluster.produce(topic, numbered(0, 50))
+        cluster.produce(topic, numbered(50, 50))
+    cluster.produce(cluster.create("other", **TIERED), numbered(0, 5))
+
+    refusal = cluster.fails("topic", "delete", "kept", "other")
+    assert "open at offset 0 of kept-0" in refusal and "--force" in refusal and "deleted other" in refusal
+    # The latest point has the topic's end offset, but not its records.
+    assert "open at offset 0 of kept-0" in cluster.fails("topic", "delete", "kept")
+    cluster.run("topic", "delete", "forced", "--force")
+    assert completeness(cluster.run("topic", "restore", "forced")) == ["partial"]
+    sink.abort_transaction(30)
+    cluster.run("topic", "delete", "kept")
+    assert completeness(cluster.run("topic", "restore", "kept")) == ["complete"]
+    assert cluster.values("kept") == numbered(0, 100)
+
+
+def test_an_open_transaction_in_the_offsets_topic_does_not_cost_a_deleted_topic_its_groups(start):
+    flags = [ONLY_ON_SYNC, "--offsets-topic-num-partitions=1", "--remote-segment-bytes=1MiB"]
+    cluster = start("cluster", *flags)
+    cluster.create("jobs", **TIERED)
+    cluster.run("group", "alter", "workers", "--set=share.auto.offset.reset=earliest")
+    cluster.produce("jobs", [b"%d" % number for number in range(20)])
+    commit(cluster, "processor", "jobs", 1)
+    cluster.run("storage", "sync")
+    processor, group = transactional(cluster, "processor"), cluster.consumer(group_id="processor")
+    processor.send_offsets_to_transaction([TopicPartition("jobs", 0, 9)], group.consumer_group_metadata(), 30)
+    completed = jobs(cluster, "--max", "8")
+    commit(cluster, "billing", "jobs", 7)
+
+    cluster.run("topic", "delete", "jobs")
+    processor.abort_transaction(30)
+    report = cluster.run("topic", "restore", "jobs")
+    assert (report["groups"], report["warnings"]) == (["billing", "processor", "workers"], [])
+    assert [cluster.committed(name) for name in ["billing", "processor"]] == [{("jobs", 0): 7}, {("jobs", 0): 1}]
+    assert sorted(map(int, completed + jobs(cluster))) == list(range(20))
+
+
+def test_a_cluster_restore_reads_offsets_that_were_bundled_with_an_open_transaction(start):
+    flags = [ONLY_ON_SYNC, "--offsets-topic-num-partitions=1", "--remote-segment-bytes=1MiB"]
+    source = start("source", *flags)
+    for topic in ["events", "deleted"]:
+        source.produce(source.create(topic, **TIERED), numbered(0, 10))
+    commit(source, "processor", "events", 1)
+    source.run("storage", "sync")
+    processor, group = transactional(source, "processor"), source.consumer(group_id="processor")
+    processor.send_offsets_to_transaction([TopicPartition("events", 0, 9)], group.consumer_group_metadata(), 30)
+    commit(source, "billing", "events", 7)
+    source.run("topic", "delete", "deleted")
+    source.kill()
+
+    restored = start("restored", *flags)
+    assert set(completeness(restored.restore())) == {"complete"}
+    commit(restored, "processor", "events", 2)
+    assert [restored.committed(name) for name in ["billing", "processor"]] == [{("events", 0): 7}, {("events", 0): 2}]
+    # No transaction has stayed open.
+    restored.run("storage", "sync")
+
+
+def test_the_groups_of_an_interrupted_restore_can_be_restored_alone(start):
+    cluster = start("cluster", ONLY_ON_SYNC)
+    cluster.produce(cluster.create("events", **TIERED), numbered(0, 5))
+    commit(cluster, "billing", "events", 3)
+    cluster.run("topic", "delete", "events")
+    cluster.create("events", **TIERED)
+    assert "no topic events was restored" in cluster.fails("topic", "restore", "events", "--groups-only")
+    cluster.run("topic", "restore", "events", "--as=copy")
+    # This leaves the topic as a crash after its creation would.
+    cluster.run("group", "delete", "billing")
+
+    assert "--groups-only" in cluster.fails("topic", "restore", "events", "--as=copy")
+    assert cluster.run("topic", "restore", "events", "--as=copy", "--groups-only", "--dry-run")["groups"] == ["billing"]
+    assert cluster.committed("billing") == {}
+    cluster.run("topic", "restore", "events", "--as=copy", "--groups-only")
+    assert cluster.committed("billing") == {("copy", 0): 3}
+
+
+def test_a_copy_of_an_existing_topic_is_partial_without_its_latest_records(start):
+    cluster = start("cluster", ONLY_ON_SYNC)
+    cluster.produce(cluster.create("events", **TIERED), numbered(0, 5))
+    cluster.run("storage", "sync")
+    assert completeness(cluster.run("topic", "restore", "events", "--as=copy", "--dry-run")) == ["complete"]
+    cluster.produce("events", numbered(5, 2))
+    [partition] = cluster.run("topic", "restore", "events", "--as=copy")["partitions"]
+    assert (partition["records"], "ends at offset 7" in partition["cause"]) == ("partial", True)
+
+
 def test_a_cluster_restore_keeps_expired_records_and_takes_configs(start):
     source = start("source", ONLY_ON_SYNC)
     source.create("events", **{**TIERED, "retention_ms": 24 * HOUR_MS})

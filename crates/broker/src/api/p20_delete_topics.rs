@@ -2,7 +2,8 @@
 //!
 //! - All topics of a request share one fsync, and each has its own outcome.
 //! - When the response is sent, the topic is gone from the metadata and its logs are gone from this node.
-//! - A tiered topic's last records are uploaded first, which adds at most half of the timeout, or 10 s.
+//! - A tiered topic's last records are uploaded first, which adds at most half of the timeout, or 10 s. If an open
+//!   transaction prevents that, the topic gets `POLICY_VIOLATION`, unless the request has Chronik's tagged field `force`.
 //! - `delete.topic.enable=false` rejects all deletions.
 //! - `Delete` on the cluster authorizes deleting any topic, as in Kafka. Unlike in Kafka, the offsets topic cannot be
 //!   deleted.
@@ -54,7 +55,7 @@ pub(crate) fn handle(
     quotas: &QuotaManager,
     remote_storage: &Arc<RemoteStorage>,
 ) -> Outcome {
-    let timeout_ms = request.timeout_ms;
+    let (timeout_ms, is_forced) = (request.timeout_ms, request.force);
     let requested = if call.version >= 6 {
         request.topics
     } else {
@@ -63,19 +64,22 @@ pub(crate) fn handle(
     };
     let administration = administration.clone();
     let enabled = administration.settings().config.delete_topic_enable;
-    let found = find_all(call, &administration.image(), quotas, &requested, enabled);
-    let commands: Vec<Command> = found
-        .iter()
-        .filter_map(|found| found.outcome.as_ref().ok())
-        .map(|id| Command::DeleteTopic { id: *id })
-        .collect();
-    if commands.is_empty() {
+    let mut found = find_all(call, &administration.image(), quotas, &requested, enabled);
+    let ids = |found: &[TopicDeletion]| -> Vec<TopicId> {
+        found.iter().filter_map(|found| found.outcome.as_ref().ok().copied()).collect()
+    };
+    if found.iter().all(|found| found.outcome.is_err()) {
         return call.ready(&build_response(found, call.version));
     }
     let (version, remote_storage) = (call.version, remote_storage.clone());
-    let ids = found.iter().filter_map(|found| found.outcome.as_ref().ok().copied()).collect();
     call.spawn(async move {
-        remote_storage.preserve(ids, timeout_ms).await;
+        let mut unsaved = remote_storage.preserve(ids(&found), timeout_ms).await;
+        for found in found.iter_mut().filter(|found| found.outcome.is_ok() && !is_forced) {
+            if let Some(cause) = unsaved.remove(&found.topic_id) {
+                found.outcome = Err(RequestError::new(ErrorCode::PolicyViolation, cause));
+            }
+        }
+        let commands = ids(&found).into_iter().map(|id| Command::DeleteTopic { id }).collect();
         let mut results = administration.commit_within(commands, timeout_ms).await.into_iter();
         let settled = found.into_iter().map(|mut found| {
             if found.outcome.is_ok()

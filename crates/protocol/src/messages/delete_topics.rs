@@ -17,13 +17,15 @@ pub struct DeleteTopicsRequest {
     pub topic_names: Vec<Str>,
     /// How long to wait for the operation to complete, in milliseconds.
     pub timeout_ms: i32,
+    /// Chronik's own: whether to delete topics that could not be restored whole.
+    pub force: bool,
 }
 
 impl Decode for DeleteTopicsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         Reader::check_version("DeleteTopicsRequest", version, 1, 6)?;
         let flexible = version >= 4;
-        let out = Self {
+        let mut out = Self {
             topics: if version >= 6 {
                 r.array(flexible, 17, "DeleteTopicsRequest.topics", |r| DeleteTopicState::decode(r, version))?
             } else {
@@ -37,8 +39,15 @@ impl Decode for DeleteTopicsRequest {
                 Vec::new()
             },
             timeout_ms: r.i32("DeleteTopicsRequest.timeout_ms")?,
+            force: false,
         };
-        r.skip_tags(flexible, "DeleteTopicsRequest")?;
+        r.tagged(flexible, "DeleteTopicsRequest", |r, tag| {
+            match tag {
+                10000 => out.force = r.bool("DeleteTopicsRequest.force")?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(out)
     }
 }
@@ -63,7 +72,15 @@ impl Encode for DeleteTopicsRequest {
             }
         }
         w.i32(self.timeout_ms);
-        w.no_tags(flexible);
+        if flexible {
+            let has_force = self.force;
+            w.uvarint(u32::from(has_force));
+            if has_force {
+                w.tagged(10000, |w| {
+                    w.bool(self.force);
+                });
+            }
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chronik_base::{NodeId, TopicId, Uuid};
 use chronik_config::{FeaturesUpgrade, topic_settings};
-use chronik_context::topic_names::is_tiered;
+use chronik_context::topic_names::{OFFSETS_TOPIC, is_tiered};
 use chronik_meta::{Image, MetaError, REMOTE_LOG_LEVEL, RemoteLog, RemoteLogKind};
 use chronik_remote::{DeletedTopic, PartitionCut, RecoveryPoint};
 
@@ -23,8 +23,8 @@ const STALL_MS: u64 = 60_000;
 const TRANSACTION_STALL_MS: u64 = 20 * 60_000;
 /// How long it waits for transactions while a partition is offline, which may be what they wait for.
 const BLOCKED_MS: u64 = 2_000;
-/// How long it waits for transactions while a deletion waits for the point.
-const HURRIED_MS: u64 = 1_000;
+/// How long it waits for transactions while a deletion waits for the point. Some clients give a deletion only 3 s.
+const HURRIED_MS: u64 = 250;
 const UPLOAD_POLL: Duration = Duration::from_millis(50);
 const BUNDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -44,7 +44,13 @@ impl PendingPoint<'_> {
     pub(crate) async fn complete(mut self) -> Result<RecoveryPoint, TieringError> {
         let number = self.previous.map_or(0, |point| point.number).saturating_add(1);
         self.write_bundles(number).await?;
-        let logs = self.wait_for_uploads().await?;
+        let (logs, behind) = self.wait_for_uploads().await?;
+        self.bundle_for_deletions(number, &logs).await?;
+        for id in behind {
+            if let Some(LeaderCut { cut, .. }) = self.cut.reports.get_mut(&id) {
+                cut.incomplete |= cut.tail.is_none();
+            }
+        }
         self.check_deletions(&logs).await?;
         let now = self.context.metadata.image();
         let image = self.cut.image.exported(&now.with_remote_logs(logs));
@@ -89,9 +95,32 @@ impl PendingPoint<'_> {
     async fn write_bundles(&mut self, number: u64) -> Result<(), TieringError> {
         let bundled = self.cut.reports.iter().filter(|(_, report)| report.is_bundled);
         let nodes = Vec::from_iter(BTreeSet::from_iter(bundled.filter_map(|(id, _)| self.leader_of(*id))));
-        let call = RemoteStorageCall::Bundle { attempt: self.cut.attempt, number };
-        for (_, tails) in
-            self.participant.call_all_within::<BundledTails>(&nodes, &call, BUNDLE_TIMEOUT).await
+        self.add_tails(&nodes, &RemoteStorageCall::Bundle { attempt: self.cut.attempt, number }).await
+    }
+
+    /// Bundles the records that open transactions keep from being uploaded, if a deletion would lose them: those of its
+    /// topics, and of the groups that read them.
+    async fn bundle_for_deletions(&mut self, number: u64, logs: &PointLogs) -> Result<(), TieringError> {
+        let mut topics = self.state.topics_in_deletion();
+        if topics.is_empty() || !self.context.bundles_open_transactions() {
+            return Ok(());
+        }
+        topics.extend(self.cut.image.topic(OFFSETS_TOPIC).map(|topic| topic.id));
+        let (mut nodes, mut starts) = (BTreeSet::new(), Vec::new());
+        for (&id, LeaderCut { cut, is_awaited, .. }) in &self.cut.reports {
+            let start = logs.get(&id).map_or(0, RemoteLog::uploaded_end).max(cut.start);
+            let is_copied = *is_awaited || cut.incomplete;
+            if topics.contains(&id.0) && is_copied && !cut.open.is_empty() && start < cut.end {
+                nodes.extend(self.leader_of(id));
+                starts.push((id.0.0, id.1, start));
+            }
+        }
+        let call = RemoteStorageCall::BundleUnstable { attempt: self.cut.attempt, number, starts };
+        self.add_tails(&Vec::from_iter(nodes), &call).await
+    }
+
+    async fn add_tails(&mut self, nodes: &[NodeId], call: &RemoteStorageCall) -> Result<(), TieringError> {
+        for (_, tails) in self.participant.call_all_within::<BundledTails>(nodes, call, BUNDLE_TIMEOUT).await
         {
             for (topic, index, tail) in tails? {
                 if let Some(report) = self.cut.reports.get_mut(&(Uuid(topic), index)) {
@@ -102,11 +131,12 @@ impl PendingPoint<'_> {
         Ok(())
     }
 
-    /// Returns each partition's first known remote log that reaches the cut. A later one may have lost records.
-    async fn wait_for_uploads(&mut self) -> Result<PointLogs, TieringError> {
-        let (context, ClusterCut { image: at_cut, reports, mode, .. }) = (self.context, &mut self.cut);
+    /// Returns each partition's first known remote log that reaches the cut. A later one may have lost records. Also
+    /// returns the partitions for which it has stopped waiting.
+    async fn wait_for_uploads(&self) -> Result<(PointLogs, Vec<(TopicId, i32)>), TieringError> {
+        let (context, ClusterCut { image: at_cut, reports, mode, .. }) = (self.context, &self.cut);
         let mut logs = PointLogs::from_iter(at_cut.remote_logs());
-        let mut waiting = Vec::from_iter(reports.iter_mut().filter(|(_, report)| report.is_awaited));
+        let mut waiting = Vec::from_iter(reports.iter().filter(|(_, report)| report.is_awaited));
         let (mut image, mut advanced_at_ms) = (at_cut.clone(), context.node.now_ms());
         while context.is_leader() {
             let mut behind = Vec::new();
@@ -132,7 +162,7 @@ impl PendingPoint<'_> {
                     behind.push((key, report));
                 }
             }
-            let Some(((id, index), report)) = behind.first() else { return Ok(logs) };
+            let Some(((id, index), report)) = behind.first() else { return Ok((logs, Vec::new())) };
             let is_manual = context.settings.fixed.features_upgrade == FeaturesUpgrade::Manual;
             if is_manual && image.level() < REMOTE_LOG_LEVEL {
                 return Err(MetaError::Held { level: image.level(), needed: REMOTE_LOG_LEVEL }.into());
@@ -159,12 +189,11 @@ impl PendingPoint<'_> {
             }
             self.state.report_delay(delay, !report.cut.open.is_empty());
             // The deleted topic's records would be lost, while those behind a transaction are in the next point.
-            let is_hurried = self.state.has_waiting_deletion()
-                && stalled_ms > HURRIED_MS
+            let is_hurried = stalled_ms > HURRIED_MS
+                && !self.state.topics_in_deletion().is_empty()
                 && behind.iter().all(|(_, report)| !report.cut.open.is_empty());
             if is_hurried || (mode.is_scheduled && stalled_ms > context.interval_ms().max(stall_ms)) {
-                behind.into_iter().for_each(|(_, report)| report.cut.incomplete = true);
-                return Ok(logs);
+                return Ok((logs, behind.into_iter().map(|(id, _)| *id).collect()));
             }
             waiting = behind;
             tokio::time::sleep(UPLOAD_POLL).await;
@@ -247,6 +276,7 @@ fn final_cut(report: Option<PartitionCut>, before: Option<&PartitionCut>, log: &
         PartitionCut { start: cut.start.max(log.start), tail: None, last: false, incomplete: true, ..cut }
     });
     let needed = log.uploaded_end().max(cut.start) + 1..=cut.end;
-    cut.tail = cut.tail.or(before.and_then(|before| before.tail).filter(|tail| needed.contains(&tail.end())));
+    cut.tail =
+        cut.tail.or(before.and_then(PartitionCut::stable_tail).filter(|tail| needed.contains(&tail.end())));
     cut
 }

@@ -1,5 +1,6 @@
 //! The operator's changes to the store: purge, detach, claim, and the last upload before a deletion.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use chronik_status::{DetachResponse, PurgeResponse};
 use super::collector::Collector;
 use super::participant::{AttemptMode, Participant};
 use super::publish::Publisher;
-use crate::calls::{LEADER_TIMEOUT, LogEnds, RemoteStorageCall};
+use crate::calls::{LEADER_TIMEOUT, LogEnds, RemoteStorageCall, UnsavedTopics};
 use crate::context::{TICK, TieringContext};
 use crate::error::TieringError;
 use crate::state::TieringState;
@@ -23,6 +24,21 @@ pub(crate) const PRESERVE_WAIT: Duration = Duration::from_secs(10);
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(60);
 const IF_LOST: &str =
     "if objects are lost, delete the records that `chronik storage verify` lists, and retry";
+
+/// What the latest recovery point has of topics that are about to be deleted.
+struct LastCuts {
+    is_whole: bool,
+    /// The topics whose records or groups it lacks because of an open transaction, and the message for each.
+    unsaved: BTreeMap<[u8; 16], String>,
+}
+
+fn unsaved_message(topic: &str, partition: i32, offset: i64) -> String {
+    format!(
+        "The topic could not be restored whole, because a transaction that is open at offset {offset} of \
+         {topic}-{partition} keeps the later records from being uploaded. Retry once it has ended (`chronik transaction \
+         list`), or give those records up with `chronik topic delete --force`."
+    )
+}
 
 pub(crate) struct StoreMaintenance {
     pub(crate) context: Arc<TieringContext>,
@@ -98,17 +114,18 @@ impl StoreMaintenance {
     }
 
     /// See [`crate::RemoteStorage::preserve`]. Runs on the metadata leader.
-    pub(crate) async fn preserve(&self, topics: &[[u8; 16]]) -> Result<(), TieringError> {
+    pub(crate) async fn preserve(&self, topics: &[[u8; 16]]) -> Result<UnsavedTopics, TieringError> {
         let uploader = self.state.uploader()?.clone();
         if self.state.deletion_delay_ms() == Some(0) {
-            return Ok(());
+            return Ok(None);
         }
         tokio::time::timeout(PRESERVE_WAIT, uploader.store.writable())
             .await
             .map_err(|_| TieringError::Unavailable("the object store is not checked yet".to_owned()))??;
-        let (nodes, _waiting) = (self.context.upgraded_nodes()?, self.state.deletions.clone());
-        if self.mark_last_cuts(&nodes, topics, false).await? {
-            return Ok(());
+        let nodes = self.context.upgraded_nodes()?;
+        let _waiting = self.state.begin_deletion(topics.iter().copied().map(Uuid).collect());
+        if self.mark_last_cuts(&nodes, topics, false).await?.is_whole {
+            return Ok(None);
         }
         self.participant.call_all::<()>(&nodes, &RemoteStorageCall::Flush).await;
         let (publisher, mode) =
@@ -117,49 +134,62 @@ impl StoreMaintenance {
         let published = tokio::spawn(async move { publisher.publish(&uploader, mode).await });
         published.await??;
         match self.mark_last_cuts(&nodes, topics, true).await? {
-            true => Ok(()),
-            false => Err(TieringError::Unavailable(
+            LastCuts { unsaved, .. } if !unsaved.is_empty() => Ok(Some(unsaved.into_iter().collect())),
+            LastCuts { is_whole: true, .. } => Ok(None),
+            _ => Err(TieringError::Unavailable(
                 "the topic has newer records than the recovery point".to_owned(),
             )),
         }
     }
 
-    /// Returns whether the latest recovery point has all records that the leaders report. If so, or with `always`, repeats
-    /// that point, marking the partitions that it has whole.
+    /// Compares the latest recovery point with the records that the leaders report. If it has all, or with `is_new`,
+    /// repeats that point, marking the partitions that it has whole.
     async fn mark_last_cuts(
         &self,
         nodes: &[NodeId],
         topics: &[[u8; 16]],
-        always: bool,
-    ) -> Result<bool, TieringError> {
+        is_new: bool,
+    ) -> Result<LastCuts, TieringError> {
         let mut latest = tokio::time::timeout(PRESERVE_WAIT, self.state.latest.lock())
             .await
             .map_err(|_| TieringError::Unavailable("a recovery point is delayed".to_owned()))?;
-        // A restore takes the groups from the point too. After a new point, they may have committed again.
-        let offsets =
-            self.context.metadata.image().topic(OFFSETS_TOPIC).map(|topic| topic.id.0).filter(|_| !always);
+        let image = self.context.metadata.image();
+        // A restore takes the groups from the point too.
+        let offsets = image.topic(OFFSETS_TOPIC).map(|topic| topic.id.0);
         let call = RemoteStorageCall::LogEnds { topics: topics.iter().copied().chain(offsets).collect() };
-        let (ends, mut has_groups) = (self.participant.call_all::<LogEnds>(nodes, &call).await, true);
-        let (mut cuts, mut has_all) =
-            (latest.as_ref().map(|point| point.cuts.clone()).unwrap_or_default(), true);
+        let ends = self.participant.call_all::<LogEnds>(nodes, &call).await;
+        let mut cuts = latest.as_ref().map(|point| point.cuts.clone()).unwrap_or_default();
+        let (mut has_all, mut has_groups) = (true, true);
+        let (mut unsaved, mut unsaved_groups) = (BTreeMap::new(), None);
         for (topic, index, end) in ends.into_iter().flat_map(|(_, ends)| ends.unwrap_or_default()) {
-            match cuts.get_mut(&Uuid(topic)).and_then(|cuts| cuts.get_mut(index as usize)) {
-                cut if Some(topic) == offsets => has_groups &= end <= cut.map_or(0, |cut| cut.end),
-                Some(cut) => {
-                    cut.last = end <= cut.end;
-                    has_all &= cut.last;
-                }
-                None => has_all &= end == 0,
+            let cut = cuts.get_mut(&Uuid(topic)).and_then(|cuts| cuts.get_mut(index as usize));
+            let is_whole = cut.as_ref().map_or(end == 0, |cut| end <= cut.end && !cut.incomplete);
+            let cause = cut.as_ref().filter(|cut| cut.ends_at_transaction()).and_then(|cut| {
+                Some(unsaved_message(&image.topic_by_id(&Uuid(topic))?.name, index, cut.stable()))
+            });
+            if Some(topic) == offsets {
+                // After a new point, the groups may have committed again.
+                has_groups &= is_whole || is_new;
+                unsaved_groups = unsaved_groups.or(cause);
+                continue;
+            }
+            has_all &= is_whole;
+            unsaved.extend(cause.map(|cause| (topic, cause)));
+            if let Some(cut) = cut {
+                cut.last = is_whole;
             }
         }
+        if let Some(cause) = unsaved_groups {
+            topics.iter().for_each(|topic| _ = unsaved.entry(*topic).or_insert_with(|| cause.clone()));
+        }
         // After a failure, the next attempt looks the latest point up.
-        if let Some(point) = latest.take_if(|point| (has_all || always) && point.cuts != cuts) {
+        if let Some(point) = latest.take_if(|point| (has_all || is_new) && point.cuts != cuts) {
             let point = RecoveryPoint { number: point.number.saturating_add(1), cuts, ..point };
             point.publish(&*self.state.uploader()?.store.objects()).await?;
             self.state.note_point(&point, point.time_ms);
             *latest = Some(point);
         }
-        Ok(has_all && has_groups)
+        Ok(LastCuts { is_whole: has_all && has_groups, unsaved })
     }
 
     /// See [`crate::RemoteStorage::claim`].

@@ -287,6 +287,11 @@ impl Participant {
                 let tails = async { cuts::write_bundles(self.state.uploader()?, attempt, number).await };
                 encode_response(context, tails.await)
             }
+            RemoteStorageCall::BundleUnstable { attempt, number, starts } => {
+                let tails =
+                    async { cuts::bundle_unstable(self.state.uploader()?, attempt, number, &starts).await };
+                encode_response(context, tails.await)
+            }
             RemoteStorageCall::Undeleted { attempt } => encode_response(
                 context,
                 self.state.uploader().map(|uploader| cuts::undeleted(uploader, attempt)),

@@ -1,5 +1,7 @@
 //! Restores one topic of this cluster from a recovery point, as a new topic with copies of the objects.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,14 +11,16 @@ use chronik_base::{TopicId, random};
 use chronik_context::topic_names::{SCHEMAS_TOPIC, is_internal, is_reserved, is_tiered};
 use chronik_meta::{Command, Image, Topic, topic_name_problem};
 use chronik_remote::{RecoveryPoint, delete_topic};
-use chronik_status::{RestoredRecords, TopicRestoreRequest, TopicRestoreResponse};
+use chronik_status::{RestoredPartition, RestoredRecords, TopicRestoreRequest, TopicRestoreResponse};
 use tokio::sync::watch;
 
 use super::collector::Collector;
 use super::import::{effective_configs, point_at};
 use super::inherit::Inheritance;
+use super::participant::Participant;
 use super::restored_configs::{keep_records, with_overrides};
 use super::restored_groups::PointGroups;
+use crate::calls::{LogEnds, RemoteStorageCall};
 use crate::context::TieringContext;
 use crate::error::TieringError;
 use crate::store::TieredStore;
@@ -25,6 +29,8 @@ use crate::store::TieredStore;
 const POLL: Duration = Duration::from_secs(2);
 /// How long a result waits for the request to be repeated.
 const RESULT_KEPT: Duration = Duration::from_secs(10);
+/// The bytes of its id that a restored topic shares with its source, by which a repeated request recognizes it.
+const LINEAGE: Range<usize> = 12..16;
 
 #[derive(Clone)]
 struct RunningRestore {
@@ -37,12 +43,22 @@ struct RunningRestore {
 pub(crate) struct TopicRestorer {
     context: Arc<TieringContext>,
     collector: Arc<Collector>,
+    participant: Arc<Participant>,
     running: Mutex<Option<RunningRestore>>,
 }
 
 impl TopicRestorer {
-    pub(crate) fn new(context: &Arc<TieringContext>, collector: &Arc<Collector>) -> Arc<Self> {
-        Arc::new(Self { context: context.clone(), collector: collector.clone(), running: Mutex::default() })
+    pub(crate) fn new(
+        context: &Arc<TieringContext>,
+        collector: &Arc<Collector>,
+        participant: &Arc<Participant>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            collector: collector.clone(),
+            participant: participant.clone(),
+            running: Mutex::default(),
+        })
     }
 
     /// See [`crate::RemoteStorage::restore_topic`].
@@ -111,7 +127,36 @@ impl TopicRestorer {
         let _no_deletions = self.collector.pause().await;
         let image = context.metadata.image();
         let (point, source) = self.find(store, &image, request).await?;
-        check_name(&image, name, &request.topic)?;
+        let was_deleted = image.topic_by_id(&source.id).is_none();
+        let earlier =
+            image.topic(name).filter(|topic| was_deleted && topic.id.0[LINEAGE] == source.id.0[LINEAGE]);
+        let response = TopicRestoreResponse {
+            done: !request.dry_run,
+            was_deleted,
+            recovery_point: Some(context.describe(&point, point.time_ms)),
+            ..TopicRestoreResponse::default()
+        };
+        match (earlier, request.groups_only) {
+            (Some(topic), true) => {
+                let groups = PointGroups::read(context, &*store.objects(), &point, &source).await?;
+                let (groups, warnings) = groups.restore(response.done.then_some(topic.id)).await;
+                return Ok(TopicRestoreResponse { groups, warnings, ..response });
+            }
+            (Some(_), false) => {
+                return Err(TieringError::Conflict(format!(
+                    "topic {name} exists, and was restored from this one. If that restore was interrupted, its groups may \
+                     lack their offsets and queues: add --groups-only. For another copy, choose a name with --as"
+                )));
+            }
+            (None, true) => {
+                return Err(TieringError::Conflict(format!(
+                    "no topic {name:.300} was restored from the deleted topic {}: restore it without --groups-only, or \
+                     name the restored topic with --as",
+                    source.name
+                )));
+            }
+            (None, false) => check_name(&image, name, &request.topic)?,
+        }
         context.broker.check_room(
             &image,
             0,
@@ -123,7 +168,8 @@ impl TopicRestorer {
         restored.insert("remote.storage.enable".to_owned(), "true".to_owned());
         let mut configs = with_overrides(&restored, &request.configs, settings)?;
         let groups = PointGroups::read(context, &*store.objects(), &point, &source).await?;
-        let id: TopicId = random::uuid();
+        let mut id: TopicId = random::uuid();
+        id.0[LINEAGE].copy_from_slice(&source.id.0[LINEAGE]);
         let inheritance = Inheritance {
             store: store.objects(),
             cluster: image.cluster_id(),
@@ -141,16 +187,9 @@ impl TopicRestorer {
                     return Err(error);
                 }
             };
-        let was_deleted = image.topic_by_id(&source.id).is_none();
-        for report in &mut partitions {
-            report.topic.clone_from(name);
-            let cut = point.cuts.get(&source.id).and_then(|cuts| cuts.get(report.partition as usize));
-            let may_lack_end = was_deleted && request.at_ms.is_none() && !cut.is_some_and(|cut| cut.last);
-            if may_lack_end && report.records == RestoredRecords::Complete {
-                report.records = RestoredRecords::Partial;
-                report.cause =
-                    Some("the upload of the last records before the deletion was not confirmed".to_owned());
-            }
+        partitions.iter_mut().for_each(|report| report.topic.clone_from(name));
+        if request.at_ms.is_none() {
+            self.check_ends(&point, &source, was_deleted, &mut partitions).await;
         }
         let logs =
             Vec::from_iter(topics.iter().flat_map(|topic| &topic.partitions).filter_map(|one| one.log));
@@ -174,16 +213,38 @@ impl TopicRestorer {
             false => (Vec::new(), Vec::from_iter(groups.left_behind())),
         };
         warnings.extend(notices);
-        Ok(TopicRestoreResponse {
-            done: !request.dry_run,
-            running: false,
-            was_deleted,
-            recovery_point: Some(context.describe(&point, point.time_ms)),
-            copied_bytes: copied.load(Ordering::Relaxed),
-            partitions,
-            groups,
-            warnings,
-        })
+        let copied_bytes = copied.load(Ordering::Relaxed);
+        Ok(TopicRestoreResponse { copied_bytes, partitions, groups, warnings, ..response })
+    }
+
+    /// Reports a partition as partial unless its source is known to have had no later records.
+    async fn check_ends(
+        &self,
+        point: &RecoveryPoint,
+        source: &Topic,
+        was_deleted: bool,
+        reports: &mut [RestoredPartition],
+    ) {
+        let nodes = if was_deleted { Vec::new() } else { self.context.running_nodes() };
+        let call = RemoteStorageCall::LogEnds { topics: vec![source.id.0] };
+        let led = self.participant.call_all::<LogEnds>(&nodes, &call).await.into_iter();
+        let ends = led.flat_map(|(_, ends)| ends.unwrap_or_default());
+        let ends = BTreeMap::from_iter(ends.map(|(_, index, end)| (index, end)));
+        for report in reports.iter_mut().filter(|report| report.records == RestoredRecords::Complete) {
+            let cut = point.cuts.get(&source.id).and_then(|cuts| cuts.get(report.partition as usize));
+            let cause = match ends.get(&report.partition) {
+                _ if was_deleted && cut.is_some_and(|cut| cut.last) => continue,
+                _ if was_deleted => {
+                    "the upload of the last records before the deletion was not confirmed".to_owned()
+                }
+                Some(end) if *end <= report.next_offset => continue,
+                Some(end) => {
+                    format!("the existing topic ends at offset {end}: run `chronik storage sync` first")
+                }
+                None => "the existing topic's leader is unavailable, and may have later records".to_owned(),
+            };
+            (report.records, report.cause) = (RestoredRecords::Partial, Some(cause));
+        }
     }
 
     /// Without a time, the last deleted topic of that name takes precedence over one that a client has created since.

@@ -1,14 +1,21 @@
 //! A partition leader's part in a recovery point: its cuts and its bundles.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
+use chronik_base::Uuid;
+use chronik_log::PartitionKey;
 use chronik_partitions::{Partition, read_for_upload};
-use chronik_remote::{BundleBuilder, PartitionCut, upload_start};
+use chronik_remote::{BundleBuilder, LocalBatches, PartitionCut, upload_start};
 
 use super::led::{BUNDLED_PART, PendingCut};
 use super::uploader::Uploader;
-use crate::calls::{BundledTails, CutOptions, LeaderCut};
+use crate::calls::{BundledTails, CutOptions, LeaderCut, PartitionOffsets};
 use crate::error::TieringError;
+
+/// The most that is bundled of a partition with an open transaction, in `remote.segment.bytes`. It is held in memory.
+const UNSTABLE_SEGMENTS_MAX: u64 = 2;
 
 /// Returns a partition's state for a recovery point. No upload crosses it.
 pub(crate) fn cut(
@@ -68,58 +75,94 @@ pub(crate) fn cut(
     }
 }
 
+/// The records of a led partition that go into a bundle.
+struct TailRange {
+    partition: Arc<Partition>,
+    epoch: i32,
+    offsets: Range<i64>,
+}
+
 /// Writes the bundles of an attempt, for the recovery point with this number.
 pub(crate) async fn write_bundles(
     uploader: &Uploader,
     attempt: u64,
     number: u64,
 ) -> Result<BundledTails, TieringError> {
-    let (context, store) = (&uploader.context, uploader.store.objects());
-    let (mut bundle, mut tails) =
-        (BundleBuilder::new(context.metadata.image().cluster_id(), number), Vec::new());
-    let segment_bytes = context.settings.fixed.remote_segment_bytes;
-    for (partition, epoch, cut) in bundled(uploader, attempt) {
-        // The size was an estimate.
-        let tail = match read_for_upload(
-            partition.clone(),
-            epoch,
-            cut.from,
-            cut.end,
-            2 * segment_bytes / BUNDLED_PART,
-        )
-        .await
+    let ranges = tail_ranges(uploader, attempt, |_, cut| cut.is_bundled.then_some(cut.from));
+    // The size was an estimate.
+    let bytes_max = 2 * uploader.context.settings.fixed.remote_segment_bytes / BUNDLED_PART;
+    let (tails, omitted) = bundle(uploader, number, ranges, bytes_max).await?;
+    let mut all = uploader.led.lock();
+    for key in omitted {
+        if let Some(cut) =
+            all.get_mut(&key).and_then(|led| led.cut.as_mut()).filter(|cut| cut.attempt == attempt)
         {
-            Ok(batches) => bundle.add(cut.from, batches, context.node.wall_ms()).await.ok(),
-            Err(_) => None,
-        };
-        match tail.filter(|tail| tail.end() == cut.end) {
-            Some(tail) => tails.push((partition.key().topic_id.0, partition.index, tail)),
-            None => {
-                let mut all = uploader.led.lock();
-                if let Some(cut) = all
-                    .get_mut(&partition.key())
-                    .and_then(|led| led.cut.as_mut())
-                    .filter(|cut| cut.attempt == attempt)
-                {
-                    (cut.awaited, cut.is_bundled) = (cut.end, false);
-                }
-            }
+            (cut.awaited, cut.is_bundled) = (cut.end, false);
         }
-        if bundle.bytes() >= segment_bytes {
+    }
+    Ok(tails)
+}
+
+/// Bundles the records from `starts` up to the cuts of an attempt, which no upload reaches while a transaction is open.
+pub(crate) async fn bundle_unstable(
+    uploader: &Uploader,
+    attempt: u64,
+    number: u64,
+    starts: &PartitionOffsets,
+) -> Result<BundledTails, TieringError> {
+    let key = |&(topic, partition, start)| (PartitionKey { topic_id: Uuid(topic), partition }, start);
+    let starts = BTreeMap::from_iter(starts.iter().map(key));
+    let ranges = tail_ranges(uploader, attempt, |key, _| starts.get(key).copied());
+    let bytes_max = UNSTABLE_SEGMENTS_MAX * uploader.context.settings.fixed.remote_segment_bytes;
+    Ok(bundle(uploader, number, ranges, bytes_max).await?.0)
+}
+
+/// Returns the partitions of an attempt for which `start` returns an offset.
+fn tail_ranges(
+    uploader: &Uploader,
+    attempt: u64,
+    start: impl Fn(&PartitionKey, &PendingCut) -> Option<i64>,
+) -> Vec<TailRange> {
+    let all = uploader.led.lock();
+    let found = all.iter().filter_map(|(key, led)| {
+        let cut = led.cut.filter(|cut| cut.attempt == attempt)?;
+        let offsets = start(key, &cut)?..cut.end;
+        Some(TailRange { partition: uploader.context.hosted(*key)?, epoch: led.epoch, offsets })
+    });
+    found.collect()
+}
+
+/// Returns the stored tails, and the partitions that are unreadable or have more than `bytes_max`.
+async fn bundle(
+    uploader: &Uploader,
+    number: u64,
+    ranges: Vec<TailRange>,
+    bytes_max: u64,
+) -> Result<(BundledTails, Vec<PartitionKey>), TieringError> {
+    let (context, store) = (&uploader.context, uploader.store.objects());
+    let mut bundle = BundleBuilder::new(context.metadata.image().cluster_id(), number);
+    let (mut tails, mut omitted) = (Vec::new(), Vec::new());
+    for TailRange { partition, epoch, offsets: Range { start, end } } in ranges {
+        // Compaction may have removed the tombstones of keys that are in the remote log.
+        let continues = |batches: &LocalBatches| {
+            batches.compaction.0 <= start || start <= partition.local_log().log_start_offset()
+        };
+        let tail = match read_for_upload(partition.clone(), epoch, start, end, bytes_max).await {
+            Ok(batches) if continues(&batches) => {
+                bundle.add(start, batches, context.node.wall_ms()).await.ok()
+            }
+            _ => None,
+        };
+        match tail.filter(|tail| tail.end() == end) {
+            Some(tail) => tails.push((partition.key().topic_id.0, partition.index, tail)),
+            None => omitted.push(partition.key()),
+        }
+        if bundle.bytes() >= context.settings.fixed.remote_segment_bytes {
             bundle.flush(&*store).await?;
         }
     }
     bundle.flush(&*store).await?;
-    Ok(tails)
-}
-
-fn bundled(uploader: &Uploader, attempt: u64) -> Vec<(Arc<Partition>, i32, PendingCut)> {
-    let all = uploader.led.lock();
-    let found = all.iter().filter_map(|(key, led)| {
-        let cut = led.cut.filter(|cut| cut.attempt == attempt && cut.is_bundled)?;
-        Some((uploader.context.hosted(*key)?, led.epoch, cut))
-    });
-    found.collect()
+    Ok((tails, omitted))
 }
 
 /// Returns the partitions that have had no DeleteRecords request since the cut of an attempt.

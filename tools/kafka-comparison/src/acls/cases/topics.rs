@@ -136,7 +136,7 @@ fn create_topics(_: &Topics) -> CreateTopicsRequest {
 fn delete_by_name(_: &Topics) -> DeleteTopicsRequest {
     let names = [VICTIM, MISSING[0], MISSING[1]].map(Str::from_static);
     let topics = names.clone().map(|name| DeleteTopicState { name: Some(name), ..Default::default() });
-    DeleteTopicsRequest { topics: topics.into(), topic_names: names.into(), timeout_ms: 5_000 }
+    DeleteTopicsRequest { topics: topics.into(), topic_names: names.into(), timeout_ms: 5_000, force: false }
 }
 
 fn delete_by_id(topics: &Topics) -> DeleteTopicsRequest {

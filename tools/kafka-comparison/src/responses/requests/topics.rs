@@ -135,6 +135,7 @@ pub fn delete(random: &mut Random) -> RequestTemplate {
             .collect(),
         topic_names: names.iter().map(|name| namespace.name(name)).collect(),
         timeout_ms: 10_000,
+        force: false,
     };
     RequestTemplate::new(versions, make, |_, _| {})
 }
