@@ -13,7 +13,8 @@ use std::time::Duration;
 use chronik_base::Backoff;
 
 /// Limits fsyncs of few requests to 1/`SPACING` of the time: they start at least this many fsync durations apart.
-const SPACING: u32 = 2;
+/// Closer ones gain little latency, and a virtual disk's work for them counts against the machine's CPU quota.
+const SPACING: u32 = 3;
 /// Upper bound on the enforced interval between such fsyncs.
 const INTERVAL_MAX: Duration = Duration::from_millis(1);
 /// The interval on a throttled disk.
