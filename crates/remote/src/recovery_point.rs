@@ -95,6 +95,8 @@ pub struct RecoveryPoint {
     pub delays_deletion: bool,
     /// Nothing is deleted before this time, because `chronik cluster recover` has lost topics that earlier points have.
     pub held_until_ms: Timestamp,
+    /// The names of the cluster links, which a restore does not create. Empty in the points of version 0.2.0.
+    pub links: Vec<String>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -113,6 +115,8 @@ struct StoredPoint {
     written_ms: Timestamp,
     #[serde(default)]
     held_until_ms: Timestamp,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    links: Vec<String>,
 }
 
 /// The bundled segment of each partition that has one.
@@ -239,7 +243,7 @@ impl RecoveryPoint {
             epoch_start,
             digest,
         });
-        let StoredPoint { time_ms, topic_defaults, delays_deletion, held_until_ms, .. } = stored;
+        let StoredPoint { time_ms, topic_defaults, delays_deletion, held_until_ms, links, .. } = stored;
         let deleted = stored.deleted.into_iter().map(|(id, topic)| (id.0, topic)).collect();
         Ok(Self {
             number,
@@ -252,13 +256,14 @@ impl RecoveryPoint {
             deleted,
             delays_deletion,
             held_until_ms,
+            links,
         })
     }
 
     /// Returns whether restoring either point gives the same cluster.
     pub fn is_equivalent(&self, other: &Self) -> bool {
-        (&self.cuts, &self.topic_defaults, &self.deleted)
-            == (&other.cuts, &other.topic_defaults, &other.deleted)
+        (&self.cuts, &self.topic_defaults, &self.deleted, &self.links)
+            == (&other.cuts, &other.topic_defaults, &other.deleted, &other.links)
             && self.image.encode() == other.image.encode()
     }
 
@@ -277,6 +282,7 @@ impl RecoveryPoint {
             deleted: self.deleted.iter().map(|(id, topic)| (HexId(*id), topic.clone())).collect(),
             delays_deletion: self.delays_deletion,
             held_until_ms: self.held_until_ms,
+            links: self.links.clone(),
         };
         Ok(store.create(key(self.image.cluster_id(), self.number), vec![format::encode(&stored).0]).await?)
     }

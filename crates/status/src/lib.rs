@@ -40,7 +40,7 @@ pub use cluster::{
     BrokerStatus, ClusterStatus, MetadataRole, MetadataStatus, Mode, ObserverStatus, PARTITIONS_MAX,
     PartitionStatus, PeerState, PeerStatus, Totals, VoterStatus,
 };
-pub use inventory::StateKind;
+pub use inventory::{StateHandling, StateKind, StateMover};
 pub use lag::{FollowerLag, FollowerTotal, LagReport, PARTITIONS_DEFAULT, PartitionLag};
 pub use links::{
     ActiveSourceGroup, CUTOVER_TIMEOUT_DEFAULT_MS, CUTOVER_TIMEOUT_MAX_MS, CutoverAbort, CutoverPartition,

@@ -194,6 +194,18 @@ def test_a_copy_of_an_existing_topic_is_partial_without_its_latest_records(start
     assert (partition["records"], "ends at offset 7" in partition["cause"]) == ("partial", True)
 
 
+def test_a_cluster_restore_names_the_links_that_stay_behind(start, tmp_path):
+    origin = start("origin", ONLY_ON_SYNC, url=f"file://{tmp_path / 'other-bucket'}")
+    source = start("source", ONLY_ON_SYNC)
+    source.create("events", **TIERED)
+    source.run("storage", "sync")
+    source.run("link", "create", "upstream", f"--from={origin.bootstrap}", "--topics=orders")
+    source.run("storage", "sync")
+    source.kill()
+    [warning] = start("restored", ONLY_ON_SYNC).restore()["warnings"]
+    assert warning["what"] == "the cluster links (upstream) are not restored"
+
+
 def test_a_cluster_restore_keeps_expired_records_and_takes_configs(start):
     source = start("source", ONLY_ON_SYNC)
     source.create("events", **{**TIERED, "retention_ms": 24 * HOUR_MS})

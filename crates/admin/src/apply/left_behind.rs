@@ -2,7 +2,7 @@
 
 use chronik_apply::printable;
 use chronik_client::{Client, GroupType, HttpError};
-use chronik_status::StateKind;
+use chronik_status::{StateKind, StateMover};
 
 use crate::connect::ConnectArgs;
 use crate::link::api::LinkApi;
@@ -13,20 +13,18 @@ const NAMES_MAX: usize = 20;
 
 /// Warns about each of these kinds that the cluster has and that no file can hold.
 pub(super) async fn warn(kinds: &[StateKind], client: &Client, connect: &ConnectArgs) {
-    for &kind in kinds {
-        let (found, remedy) = match kind {
+    for (kind, remedy) in StateMover::Export.left_behind().filter(|(kind, _)| kinds.contains(kind)) {
+        let found = match kind {
             StateKind::Topics
             | StateKind::GroupConfigs
             | StateKind::Schemas
             | StateKind::UserGroups
             | StateKind::Acls
             | StateKind::Quotas => continue,
-            StateKind::CommittedOffsets => {
-                (groups(client, false).await, "set them with `chronik group reset`")
-            }
-            StateKind::QueueState => (groups(client, true).await, "finish the jobs here, or send them again"),
-            StateKind::Users => (users(client).await, "declare them under `users`, with their passwords"),
-            StateKind::Links => (links(connect).await, "create them with `chronik link create`"),
+            StateKind::CommittedOffsets => groups(client, false).await,
+            StateKind::QueueState => groups(client, true).await,
+            StateKind::Users => users(client).await,
+            StateKind::Links => links(connect).await,
         };
         let warning = match found {
             Ok(names) if names.is_empty() => continue,

@@ -7,7 +7,7 @@ use chronik_base::{Timestamp, TopicId, Uuid};
 use chronik_meta::{Image, Link, LinkCommand, MirrorState, MirrorTransition};
 use chronik_status::{
     CUTOVER_TIMEOUT_DEFAULT_MS, CUTOVER_TIMEOUT_MAX_MS, CutoverRequest, CutoverResponse, LinkNotice,
-    LinkSyncStatus, count, names,
+    LinkSyncStatus, StateKind, count, names,
 };
 use tokio::time::{Instant, timeout};
 
@@ -126,7 +126,29 @@ pub(crate) async fn failover(
     let stops = topics.iter().filter_map(|mirror| first_stop(name, *mirror));
     response.notices.extend(stops.chain(unmirrored).map(|notice| LinkNotice::new(notice.what, "")));
     response.notices.extend(unsynced);
+    response.notices.extend((!topics.is_empty()).then(|| left_behind(link)));
     Ok(response)
+}
+
+/// Names the kinds of state that the link has not synced. Whether a lost source had any is unknown.
+fn left_behind(link: &Link) -> LinkNotice {
+    let settings = &link.settings;
+    let is_synced = |kind: &StateKind| match kind {
+        StateKind::Topics => true,
+        StateKind::CommittedOffsets | StateKind::GroupConfigs | StateKind::QueueState => {
+            settings.syncs_offsets
+        }
+        StateKind::Schemas => settings.syncs_schemas,
+        StateKind::Acls => settings.syncs_acls,
+        StateKind::Quotas => settings.syncs_quotas,
+        StateKind::Users | StateKind::UserGroups | StateKind::Links => false,
+    };
+    let kinds =
+        Vec::from_iter(StateKind::ALL.into_iter().filter(|kind| !is_synced(kind)).map(StateKind::name));
+    LinkNotice::new(
+        format!("the link has not copied the source's {}", kinds.join(", ")),
+        "create those that the clients need; see docs/reference/carried-state.md",
+    )
 }
 
 /// Names the groups that continue from offsets of their own. It needs neither the source nor the controller.

@@ -83,6 +83,7 @@ impl PendingPoint<'_> {
                 .map(|one| (one.name.to_owned(), one.default_value(&settings.settings).to_string()))
                 .collect(),
             held_until_ms: self.previous.map_or(0, |point| point.held_until_ms),
+            links: self.cut.image.links().map(|link| link.name.to_string()).collect(),
             delays_deletion: self.previous.is_none_or(|point| point.delays_deletion),
         })
     }

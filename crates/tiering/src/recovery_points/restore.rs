@@ -9,7 +9,7 @@ use chronik_context::topic_names::{
 };
 use chronik_meta::{Command, Configs, Image, ImportedTopic, LinkCommand, Topic};
 use chronik_remote::RecoveryPoint;
-use chronik_status::{RemoteNotice, RestoreRequest, RestoreResponse};
+use chronik_status::{RemoteNotice, RestoreRequest, RestoreResponse, StateKind, StateMover, names};
 
 use super::import::{choose_cluster, effective_configs, point_at, replication_factor};
 use super::inherit::Inheritance;
@@ -136,6 +136,7 @@ impl Restorer {
                 .context
                 .acl_notice(&point.image)
                 .into_iter()
+                .chain(left_behind(&point))
                 .chain(unknown_defaults)
                 .chain(retention)
                 .collect(),
@@ -283,6 +284,26 @@ impl Restorer {
         }
         Ok(())
     }
+}
+
+/// Names what the source had, and a restore does not carry.
+fn left_behind(point: &RecoveryPoint) -> impl Iterator<Item = RemoteNotice> {
+    StateMover::ClusterRestore.left_behind().filter_map(|(kind, remedy)| {
+        let found = match kind {
+            StateKind::Links => &point.links,
+            StateKind::Topics
+            | StateKind::CommittedOffsets
+            | StateKind::GroupConfigs
+            | StateKind::QueueState
+            | StateKind::Schemas
+            | StateKind::Users
+            | StateKind::UserGroups
+            | StateKind::Acls
+            | StateKind::Quotas => return None,
+        };
+        let what = format!("the {} ({}) are not restored", kind.name(), names(found, 0));
+        (!found.is_empty()).then(|| RemoteNotice { what, action: remedy.to_owned() })
+    })
 }
 
 /// Returns the commands that make a new cluster allocate only producer ids above those of `source`.

@@ -23,6 +23,7 @@ fn waiting_jobs_and_their_configs_survive_a_failover() {
     source.nodes.clear();
     let output = target.ok("link failover old --topics * --execute");
     assert!(!output.contains("did not follow"), "{output}");
+    assert_contains(&output, "has not copied the source's schemas, users, user groups, ACLs, quotas");
     assert_eq!(target.ok("consume orders --share-group workers"), "d\n");
     assert_eq!(target.ok("consume orders --share-group unstarted --max 1"), "a\n");
 }
