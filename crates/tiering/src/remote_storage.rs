@@ -22,7 +22,7 @@ use crate::context::{TICK, TieringContext};
 use crate::error::TieringError;
 use crate::ownership;
 use crate::recovery_points::collector::Collector;
-use crate::recovery_points::maintenance::{PRESERVE_WAIT, StoreMaintenance};
+use crate::recovery_points::maintenance::{PRESERVE_WAIT, PRESERVE_WAIT_MIN, StoreMaintenance};
 use crate::recovery_points::participant::Participant;
 use crate::recovery_points::publish::Publisher;
 use crate::recovery_points::read_replica::ReadReplica;
@@ -245,8 +245,8 @@ impl RemoteStorage {
     }
 
     /// Uploads the last records of topics that are about to be deleted, so that they can be restored whole. It takes at
-    /// most half of the request's `timeout_ms`. Returns the topics for which open transactions prevent that, with a message.
-    /// Other failures are only logged, because an outage must not prevent freeing space.
+    /// most half of the request's `timeout_ms`, or 2 s. Returns the topics for which open transactions prevent that, with a
+    /// message. Other failures are only logged, because an outage must not prevent freeing space.
     pub fn preserve(
         &self,
         topics: Vec<TopicId>,
@@ -268,7 +268,7 @@ impl RemoteStorage {
                 .ok()
                 .filter(|_| timeout_ms > 0)
                 .map_or(PRESERVE_WAIT, Duration::from_millis)
-                .min(PRESERVE_WAIT);
+                .clamp(PRESERVE_WAIT_MIN, PRESERVE_WAIT);
             let call =
                 on_leader(&self.context, RemoteStorageCall::Preserve { topics: topics.clone() }, || {
                     self.maintenance.preserve(&topics)

@@ -4,7 +4,7 @@ import json
 
 import pytest
 from chronik_pytest import until
-from confluent_kafka import ConsumerGroupTopicPartitions, TopicPartition
+from confluent_kafka import ConsumerGroupTopicPartitions, KafkaError, TopicPartition
 from conftest import done
 from restored_cluster import ONLY_ON_SYNC, TIERED, numbered
 from tiered_cluster import HOUR_MS, now_ms
@@ -107,21 +107,25 @@ def test_a_deletion_that_cannot_save_the_records_behind_a_transaction_must_be_fo
     cluster = start("cluster", ONLY_ON_SYNC)
     sink = transactional(cluster, "sink")
     for topic in ["kept", "forced"]:
-        cluster.produce(cluster.create(topic, **TIERED), [b"open"], sink)
+        cluster.produce(cluster.create(topic, **TIERED), [b"before"])
+        cluster.produce(topic, [b"open"], sink)
         cluster.produce(topic, numbered(0, 50))
         cluster.produce(topic, numbered(50, 50))
     cluster.produce(cluster.create("other", **TIERED), numbered(0, 5))
 
     refusal = cluster.fails("topic", "delete", "kept", "other")
-    assert "open at offset 0 of kept-0" in refusal and "--force" in refusal and "deleted other" in refusal
+    assert "open at offset 1 of kept-0" in refusal and "--force" in refusal and "deleted other" in refusal
     # The latest point has the topic's end offset, but not its records.
-    assert "open at offset 0 of kept-0" in cluster.fails("topic", "delete", "kept")
+    assert "open at offset 1 of kept-0" in cluster.fails("topic", "delete", "kept")
+    hasty = cluster.admin.delete_topics(["kept"], operation_timeout=0.1)["kept"]
+    assert hasty.exception().args[0].code() == KafkaError.POLICY_VIOLATION
     cluster.run("topic", "delete", "forced", "--force")
     assert completeness(cluster.run("topic", "restore", "forced")) == ["partial"]
+    assert cluster.values("forced")[:1] == [b"before"]
     sink.abort_transaction(30)
     cluster.run("topic", "delete", "kept")
     assert completeness(cluster.run("topic", "restore", "kept")) == ["complete"]
-    assert cluster.values("kept") == numbered(0, 100)
+    assert cluster.values("kept") == [b"before", *numbered(0, 100)]
 
 
 def test_an_open_transaction_in_the_offsets_topic_does_not_cost_a_deleted_topic_its_groups(start):
@@ -182,6 +186,21 @@ def test_the_groups_of_an_interrupted_restore_can_be_restored_alone(start):
     assert cluster.committed("billing") == {}
     cluster.run("topic", "restore", "events", "--as=copy", "--groups-only")
     assert cluster.committed("billing") == {("copy", 0): 3}
+
+
+def test_groups_are_not_restored_from_another_point_than_their_topic(start):
+    cluster = start("cluster", ONLY_ON_SYNC)
+    cluster.produce(cluster.create("events", **TIERED), numbered(0, 5))
+    commit(cluster, "billing", "events", 3)
+    at = f"--at={cluster.run('storage', 'sync')['time_ms']}"
+    cluster.produce("events", numbered(5, 5))
+    commit(cluster, "billing", "events", 9)
+    cluster.run("topic", "delete", "events")
+    cluster.run("topic", "restore", "events", at)
+    cluster.run("group", "delete", "billing")
+    assert "an --at that chooses its recovery point" in cluster.fails("topic", "restore", "events", "--groups-only")
+    cluster.run("topic", "restore", "events", at, "--groups-only")
+    assert cluster.committed("billing") == {("events", 0): 3}
 
 
 def test_a_copy_of_an_existing_topic_is_partial_without_its_latest_records(start):

@@ -2,7 +2,7 @@
 //!
 //! - All topics of a request share one fsync, and each has its own outcome.
 //! - When the response is sent, the topic is gone from the metadata and its logs are gone from this node.
-//! - A tiered topic's last records are uploaded first, which adds at most half of the timeout, or 10 s. If an open
+//! - A tiered topic's last records are uploaded first, within half of the timeout, but 2 to 10 s. If an open
 //!   transaction prevents that, the topic gets `POLICY_VIOLATION`, unless the request has Chronik's tagged field `force`.
 //! - `delete.topic.enable=false` rejects all deletions.
 //! - `Delete` on the cluster authorizes deleting any topic, as in Kafka. Unlike in Kafka, the offsets topic cannot be

@@ -48,7 +48,7 @@ impl PendingPoint<'_> {
         self.bundle_for_deletions(number, &logs).await?;
         for id in behind {
             if let Some(LeaderCut { cut, .. }) = self.cut.reports.get_mut(&id) {
-                cut.incomplete |= cut.tail.is_none();
+                cut.incomplete |= cut.tail.is_none_or(|tail| tail.end() < cut.end);
             }
         }
         self.check_deletions(&logs).await?;

@@ -19,7 +19,9 @@ use crate::state::TieringState;
 
 /// A request to detach returns after this long.
 const DETACH_MS: u64 = 2_000;
-/// The longest time for which a topic's last upload delays its deletion.
+/// A topic's last upload delays its deletion by half of the request's timeout at most, within these limits. The lower one
+/// is enough for a healthy cluster, so that a short timeout loses no records.
+pub(crate) const PRESERVE_WAIT_MIN: Duration = Duration::from_secs(2);
 pub(crate) const PRESERVE_WAIT: Duration = Duration::from_secs(10);
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(60);
 const IF_LOST: &str =

@@ -1,13 +1,12 @@
 //! Restores one topic of this cluster from a recovery point, as a new topic with copies of the objects.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use chronik_base::sync::Mutex;
-use chronik_base::{TopicId, random};
+use chronik_base::{TopicId, Uuid, random};
 use chronik_context::topic_names::{SCHEMAS_TOPIC, is_internal, is_reserved, is_tiered};
 use chronik_meta::{Command, Image, Topic, topic_name_problem};
 use chronik_remote::{RecoveryPoint, delete_topic};
@@ -29,8 +28,6 @@ use crate::store::TieredStore;
 const POLL: Duration = Duration::from_secs(2);
 /// How long a result waits for the request to be repeated.
 const RESULT_KEPT: Duration = Duration::from_secs(10);
-/// The bytes of its id that a restored topic shares with its source, by which a repeated request recognizes it.
-const LINEAGE: Range<usize> = 12..16;
 
 #[derive(Clone)]
 struct RunningRestore {
@@ -129,7 +126,7 @@ impl TopicRestorer {
         let (point, source) = self.find(store, &image, request).await?;
         let was_deleted = image.topic_by_id(&source.id).is_none();
         let earlier =
-            image.topic(name).filter(|topic| was_deleted && topic.id.0[LINEAGE] == source.id.0[LINEAGE]);
+            image.topic(name).filter(|topic| was_deleted && topic.id == marked(topic.id, &point, &source));
         let response = TopicRestoreResponse {
             done: !request.dry_run,
             was_deleted,
@@ -150,9 +147,9 @@ impl TopicRestorer {
             }
             (None, true) => {
                 return Err(TieringError::Conflict(format!(
-                    "no topic {name:.300} was restored from the deleted topic {}: restore it without --groups-only, or \
-                     name the restored topic with --as",
-                    source.name
+                    "no topic {name:.300} was restored from the deleted topic {} of recovery point {}: --groups-only needs \
+                     the --as of that restore, and an --at that chooses its recovery point",
+                    source.name, point.number
                 )));
             }
             (None, false) => check_name(&image, name, &request.topic)?,
@@ -168,8 +165,7 @@ impl TopicRestorer {
         restored.insert("remote.storage.enable".to_owned(), "true".to_owned());
         let mut configs = with_overrides(&restored, &request.configs, settings)?;
         let groups = PointGroups::read(context, &*store.objects(), &point, &source).await?;
-        let mut id: TopicId = random::uuid();
-        id.0[LINEAGE].copy_from_slice(&source.id.0[LINEAGE]);
+        let id = marked(random::uuid(), &point, &source);
         let inheritance = Inheritance {
             store: store.objects(),
             cluster: image.cluster_id(),
@@ -285,6 +281,14 @@ impl TopicRestorer {
             ))),
         }
     }
+}
+
+/// Ends the id of a restored topic with 32 bits from its source and the recovery point, by which a repeated request
+/// recognizes it.
+fn marked(id: TopicId, point: &RecoveryPoint, source: &Topic) -> TopicId {
+    const MARK: u128 = 0xffff_ffff;
+    let origin = u128::from_be_bytes(source.id.0) ^ u128::from(point.number);
+    Uuid((u128::from_be_bytes(id.0) & !MARK | origin & MARK).to_be_bytes())
 }
 
 fn check_name(image: &Image, name: &str, source: &str) -> Result<(), TieringError> {

@@ -91,9 +91,15 @@ pub(crate) async fn write_bundles(
     let ranges = tail_ranges(uploader, attempt, |_, cut| cut.is_bundled.then_some(cut.from));
     // The size was an estimate.
     let bytes_max = 2 * uploader.context.settings.fixed.remote_segment_bytes / BUNDLED_PART;
-    let (tails, omitted) = bundle(uploader, number, ranges, bytes_max).await?;
+    let mut omitted =
+        BTreeMap::from_iter(ranges.iter().map(|range| (range.partition.key(), range.offsets.end)));
+    let mut tails = bundle(uploader, number, ranges, bytes_max).await?;
+    tails.retain(|&(topic, partition, tail)| {
+        let key = PartitionKey { topic_id: Uuid(topic), partition };
+        omitted.get(&key) == Some(&tail.end()) && omitted.remove(&key).is_some()
+    });
     let mut all = uploader.led.lock();
-    for key in omitted {
+    for key in omitted.into_keys() {
         if let Some(cut) =
             all.get_mut(&key).and_then(|led| led.cut.as_mut()).filter(|cut| cut.attempt == attempt)
         {
@@ -114,7 +120,7 @@ pub(crate) async fn bundle_unstable(
     let starts = BTreeMap::from_iter(starts.iter().map(key));
     let ranges = tail_ranges(uploader, attempt, |key, _| starts.get(key).copied());
     let bytes_max = UNSTABLE_SEGMENTS_MAX * uploader.context.settings.fixed.remote_segment_bytes;
-    Ok(bundle(uploader, number, ranges, bytes_max).await?.0)
+    bundle(uploader, number, ranges, bytes_max).await
 }
 
 /// Returns the partitions of an attempt for which `start` returns an offset.
@@ -132,16 +138,16 @@ fn tail_ranges(
     found.collect()
 }
 
-/// Returns the stored tails, and the partitions that are unreadable or have more than `bytes_max`.
+/// Stores about `bytes_max` of each range at most. An unreadable one gets no tail.
 async fn bundle(
     uploader: &Uploader,
     number: u64,
     ranges: Vec<TailRange>,
     bytes_max: u64,
-) -> Result<(BundledTails, Vec<PartitionKey>), TieringError> {
+) -> Result<BundledTails, TieringError> {
     let (context, store) = (&uploader.context, uploader.store.objects());
     let mut bundle = BundleBuilder::new(context.metadata.image().cluster_id(), number);
-    let (mut tails, mut omitted) = (Vec::new(), Vec::new());
+    let mut tails = Vec::new();
     for TailRange { partition, epoch, offsets: Range { start, end } } in ranges {
         // Compaction may have removed the tombstones of keys that are in the remote log.
         let continues = |batches: &LocalBatches| {
@@ -153,16 +159,13 @@ async fn bundle(
             }
             _ => None,
         };
-        match tail.filter(|tail| tail.end() == end) {
-            Some(tail) => tails.push((partition.key().topic_id.0, partition.index, tail)),
-            None => omitted.push(partition.key()),
-        }
+        tails.extend(tail.map(|tail| (partition.key().topic_id.0, partition.index, tail)));
         if bundle.bytes() >= context.settings.fixed.remote_segment_bytes {
             bundle.flush(&*store).await?;
         }
     }
     bundle.flush(&*store).await?;
-    Ok((tails, omitted))
+    Ok(tails)
 }
 
 /// Returns the partitions that have had no DeleteRecords request since the cut of an attempt.
