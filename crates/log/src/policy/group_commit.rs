@@ -14,7 +14,7 @@ use chronik_base::Backoff;
 
 /// Limits fsyncs of few requests to 1/`SPACING` of the time: they start at least this many fsync durations apart.
 /// Closer ones gain little latency, and a virtual disk's work for them counts against the machine's CPU quota.
-const SPACING: u32 = 3;
+const SPACING: u32 = 4;
 /// Upper bound on the enforced interval between such fsyncs.
 const INTERVAL_MAX: Duration = Duration::from_millis(1);
 /// The interval on a throttled disk.
