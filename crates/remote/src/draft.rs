@@ -199,7 +199,8 @@ impl ManifestDraft<'_> {
             }
             later_bytes = bytes_after;
             if !is_deleted {
-                manifest.start = first.end;
+                // The remote log may end within the segment's last batch, whose other records are only local.
+                manifest.start = first.end.min(manifest.end);
             }
             let segments = (PAGE_EXTENTS.get() as u64).saturating_pow(first.level.into());
             manifest.segments = manifest.segments.saturating_sub(segments);
@@ -208,5 +209,33 @@ impl ManifestDraft<'_> {
         let start = manifest.start;
         manifest.aborted.retain(|transaction| transaction.marker > start);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_base::Uuid;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn retention_stops_at_the_end_of_a_log_that_ends_within_a_batch() {
+        let extents = vec![Extent { base: 93, end: 96, bytes: 125, ..Extent::default() }];
+        let mut draft = ManifestDraft {
+            store: &*chronik_store::memory(),
+            prefix: PartitionPrefix::new(Uuid::ZERO, Uuid::ZERO, 0),
+            manifest: Manifest { start: 93, end: 95, extents, segments: 1, ..Manifest::default() },
+        };
+        let policy = TieringPolicy {
+            is_enabled: true,
+            copies: true,
+            is_compacted: false,
+            retention_ms: -1,
+            retention_bytes: 100,
+            segment_bytes: 1_000,
+            interval_ms: 1_000,
+        };
+        draft.trim(&policy, &LocalLog { pending_bytes: 125, ..LocalLog::default() }, 0).await.unwrap();
+        assert_eq!((draft.manifest.start, draft.manifest.extents.len()), (95, 0));
     }
 }

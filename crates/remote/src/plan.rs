@@ -188,7 +188,7 @@ pub fn next_step(
         let later_bytes = remote.bytes.saturating_sub(remote.first_bytes).saturating_add(local.pending_bytes);
         if remote.start < remote.first_end && policy.has_expired(remote.first_timestamp, later_bytes, wall_ms)
         {
-            return moved(remote.first_end, remote.end);
+            return moved(remote.first_end.min(remote.end), remote.end);
         }
     }
     if has_gap {
