@@ -633,7 +633,7 @@ impl Broker {
     /// # Errors
     /// The cause and the remedy.
     pub fn promote(&self, request: PromoteRequest) -> BorrowingFuture<'_, Result<PromoteResponse, Refusal>> {
-        Box::pin(self.parts.administration.promote(request))
+        Box::pin(self.parts.administration.promote(request, &self.parts.remote_storage))
     }
 
     /// Starts tracing one in `every` produce requests. Only the first call has an effect.

@@ -42,7 +42,7 @@ pub struct PartitionCut {
 /// A deleted topic whose objects may still exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletedTopic {
-    /// Its name, or nothing if no recovery point has it.
+    /// Its name, or nothing if that is unknown.
     pub name: String,
     /// The number of the last recovery point that has it, or 0.
     pub last_point: u64,

@@ -9,8 +9,10 @@ use chronik_base::{BoxFuture, ErrorCode, TopicId, Uuid};
 use chronik_context::BorrowingFuture;
 use chronik_context::node_calls::JsonCall;
 use chronik_context::topic_names::is_tiered;
+use chronik_meta::Lineage;
 use chronik_metrics::MetricsPage;
 use chronik_partitions::Partition;
+use chronik_remote::RecoveryPoint;
 use chronik_status::{
     DetachResponse, PurgeResponse, RecoveryPointStatus, RemoteNotice, RemoteStatus, RestoreRequest,
     RestoreResponse, TopicRestoreRequest, TopicRestoreResponse, VerifyRequest, VerifyResponse,
@@ -32,6 +34,9 @@ use crate::recovery_points::topic_restore::TopicRestorer;
 use crate::state::{RecoveryProgress, RestorableHistory, TieringState};
 use crate::store::TieredStore;
 use crate::uploads::{Uploader, cuts, leadership};
+
+/// How long a promotion waits for the store.
+const LOOKUP_WAIT: Duration = Duration::from_secs(3);
 
 /// Tiered storage: uploads, recovery points, restores and read replicas.
 pub struct RemoteStorage {
@@ -57,7 +62,7 @@ impl RemoteStorage {
         let read_replica = ReadReplica::new(&context, &state, &participant);
         let publisher = Publisher::new(&context, &state, &participant, &reporter, &read_replica);
         let collector = Collector::new(&context, &state);
-        let topic_restorer = TopicRestorer::new(&context, &collector, &participant);
+        let topic_restorer = TopicRestorer::new(&context, &state, &collector, &participant);
         let maintenance = StoreMaintenance {
             context: context.clone(),
             state: state.clone(),
@@ -279,6 +284,18 @@ impl RemoteStorage {
                 None
             });
             unsaved.into_iter().flatten().map(|(topic, cause)| (Uuid(topic), cause)).collect()
+        })
+    }
+
+    /// Returns whether the bucket has a recovery point that this node's metadata has missed. An unavailable store counts as
+    /// having none, because it must not prevent a promotion.
+    pub fn has_missed_uploads(&self) -> BorrowingFuture<'_, bool> {
+        Box::pin(async move {
+            let Ok(uploader) = self.state.uploader() else { return false };
+            let (store, image) = (uploader.store.objects(), self.context.metadata.image());
+            let newest = RecoveryPoint::newest(&*store, image.cluster_id(), 0);
+            let Ok(Ok(Some(point))) = tokio::time::timeout(LOOKUP_WAIT, newest).await else { return false };
+            point.position.is_some_and(|position| image.lineage_of(position) != Lineage::Contained)
         })
     }
 

@@ -27,6 +27,8 @@ const OVERDUE_MS: u64 = 60_000;
 const DEFAULT_DELAY_MS: u64 = 24 * 3_600_000;
 /// The status lists this many deleted topics.
 const DELETED_MAX: usize = 1_000;
+/// The most topics that are remembered as deleted between two recovery points.
+const UNSAVED_MAX: usize = 100_000;
 
 /// What the metadata leader knows of the states that can be restored.
 #[derive(Default)]
@@ -39,6 +41,8 @@ pub(crate) struct RestorableHistory {
     held_until_ms: i64,
     /// The latest point's deleted and tiered topics.
     topics: BTreeMap<TopicId, DeletedTopic>,
+    /// The names of the topics that no point has, and whose deletion has been requested.
+    pub(crate) unsaved: BTreeMap<TopicId, String>,
 }
 
 /// What the metadata leader reports of its recovery points.
@@ -100,9 +104,27 @@ impl TieringState {
                 DeletedTopic { name: topic.name.to_string(), last_point: point.number, time_ms },
             );
         }
+        let RestorableHistory { topics, unsaved, .. } = &mut *history;
+        unsaved.retain(|id, _| !topics.contains_key(id));
         history.held_until_ms = point.held_until_ms;
         drop(history);
         self.progress.lock().point.insert(self.context.describe(point, time_ms)).clone()
+    }
+
+    /// Remembers the names of those of these topics that no recovery point has. A restore must not mistake an earlier topic
+    /// for one of them.
+    pub(crate) fn note_unsaved(&self, ids: &[TopicId]) {
+        let (image, mut history) = (self.context.metadata.image(), self.history.lock());
+        for topic in ids.iter().filter_map(|id| image.topic_by_id(id)) {
+            if !history.topics.contains_key(&topic.id) && history.unsaved.len() < UNSAVED_MAX {
+                history.unsaved.insert(topic.id, topic.name.to_string());
+            }
+        }
+    }
+
+    /// Returns the topics of that name from [`Self::note_unsaved`] that the latest point does not list.
+    pub(crate) fn unsaved_topics(&self, name: &str) -> Vec<TopicId> {
+        self.history.lock().unsaved.iter().filter(|(_, one)| *one == name).map(|(id, _)| *id).collect()
     }
 
     /// Notes that the deletion of these topics waits for a recovery point, while the result lives.

@@ -1,11 +1,15 @@
 """A restore brings back what belongs to a topic, whatever else the clusters do."""
 
+import contextlib
 import json
+import os
+import subprocess
 
 import pytest
 from chronik_pytest import until
 from confluent_kafka import ConsumerGroupTopicPartitions, KafkaError, TopicPartition
 from conftest import done
+from nodes import Node
 from restored_cluster import ONLY_ON_SYNC, TIERED, numbered
 from tiered_cluster import HOUR_MS, now_ms
 
@@ -272,3 +276,71 @@ def test_a_cluster_with_declared_resources_is_restored_and_gets_them_afterwards(
     assert "has records in the topic new" in used.fails(*arguments)
     used.http("/subjects/other-value/versions", {"schema": '"int"'})
     assert "has the topic _schemas" in used.fails(*arguments)
+
+
+def test_a_restore_finds_a_corrupt_segment(start, bucket_path):
+    source = start("source", ONLY_ON_SYNC)
+    source.produce(source.create("events", **TIERED), [b"x" * 3000])
+    source.run("storage", "sync")
+    [segment] = bucket_path.rglob("*.segment")
+    segment.write_bytes(segment.read_bytes().replace(b"xxx", b"xyx", 1))
+    assert segment.name in source.fails("topic", "restore", "events", "--as", "copy")
+    target = start("target", ONLY_ON_SYNC)
+    assert segment.name in target.fails("cluster", "restore", "--from", target.url)
+    assert completeness(target.restore("--skip-damaged")) == ["missing"]
+
+
+def test_an_earlier_topic_is_not_restored_in_place_of_one_that_an_outage_has_lost(start, bucket_path):
+    cluster = start("cluster", ONLY_ON_SYNC)
+    cluster.produce(cluster.create("events", **TIERED), [b"first"])
+    cluster.run("storage", "sync")
+    at = str(now_ms())
+    cluster.run("topic", "delete", "events")
+    cluster.run("storage", "sync")
+    unmounted = bucket_path.rename(bucket_path.with_name("unmounted"))
+    cluster.produce(cluster.create("events", **TIERED), [b"second"])
+    cluster.run("topic", "delete", "events")
+    unmounted.rename(bucket_path)
+
+    def is_refused():
+        return "cannot be restored" in cluster.fails("topic", "restore", "events")
+
+    until("a refusal", is_refused)
+    for topic in ["other", "another"]:
+        cluster.produce(cluster.create(topic, **TIERED), [b"new"])
+        cluster.run("storage", "sync")
+    cluster.stop(1)
+    cluster.launch(1)
+    cluster.run("cluster", "status", "--wait")
+    assert is_refused()
+    cluster.run("topic", "restore", "events", "--at", at)
+    assert cluster.values("events") == [b"first"]
+    cluster.run("topic", "delete", "events")
+    assert completeness(cluster.run("topic", "restore", "events")) == ["complete"]
+
+
+def test_a_follower_that_has_missed_uploads_is_recovered_instead_of_promoted(start, tmp_path):
+    leader = start("leader", ONLY_ON_SYNC)
+    with contextlib.ExitStack() as stack:
+        follower = Node(stack, tmp_path / "follower")
+        flags = [f"--remote-storage-url={leader.url}", "--http-writes=on"]
+        follower.launch("standalone", f"--join={leader.bootstrap}", *flags)
+        until("a follower", follower.is_ready)
+        leader.run("topic", "create", "events", "-p", "1", "--replication-factor", "2", "--config", "remote.storage.enable=true")
+        leader.run("cluster", "status", "--wait")
+        follower.stop()
+        leader.produce("events", [b"missed"], leader.producer(acks=1))
+        leader.run("topic", "alter", "events", "--set", "min.insync.replicas=1")
+        leader.run("storage", "sync")
+        leader.kill()
+
+        follower.launch("standalone", *flags)
+        leader.bootstrap = leader.config["bootstrap.servers"] = follower.address
+        until("a refusal", lambda: "cluster recover" in leader.fails("cluster", "promote", "--voters-are-gone"))
+        follower.stop()
+        subprocess.run([os.environ["BROKER"], "cluster", "recover", f"--data-dir={follower.data}", "--voters-are-gone"], check=True)
+        follower.launch("standalone", *flags)
+        until("a recovered node", follower.is_ready)
+        leader.attempt("topic", "elect", "events", "--unclean")
+        assert leader.values("events") == [b"missed"]
+        leader.run("storage", "sync")

@@ -2,6 +2,7 @@
 
 import os
 import re
+import subprocess
 
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import OffsetSpec
@@ -69,3 +70,23 @@ def test_records_that_are_deleted_during_an_outage_delay_no_recovery_point(proxi
     proxied.delete_records(topic, 5)
     eventually("a recovery point", lambda: any(re.search(r"^PUT .*\.point", one) for one in proxy.completed[known:]))
     assert not proxied.segments(topic)
+
+
+def test_expired_objects_are_deleted_while_a_topic_is_restored(stack, tmp_path, bucket, proxy):
+    cluster = TieredCluster(stack, tmp_path, bucket, remote_deletion_delay_ms="1h")
+    for topic in ["expired", "restored"]:
+        cluster.write(cluster.create(topic, **UPLOADED), numbered(30))
+    chronik = [os.environ["BROKER"], "topic"]
+    server = f"--bootstrap-server={cluster.config['bootstrap.servers']}"
+    for topic in ["expired", "restored"]:
+        subprocess.run([*chronik, "delete", topic, server], check=True, timeout=90)
+        eventually("a later point", lambda topic=topic: topic in str(cluster.storage()["deleted_topics"]))
+        subprocess.run([chronik[0], "storage", "sync", server], check=True, timeout=90)
+    kept = cluster.objects("restored", ".segment")
+    reads = proxy.inject(Fault.HANG, rf"^GET .*/{cluster.topic_ids['restored']}/.*\.segment")
+    stack.callback(subprocess.Popen([*chronik, "restore", "restored", server]).kill)
+    eventually("a running restore", lambda: reads)
+    shorten = [chronik[0], "cluster", "alter", "--set", "remote.deletion.delay.ms=1", server]
+    subprocess.run(shorten, check=True, timeout=90)
+    eventually("the deletion", lambda: not cluster.objects("expired"))
+    assert cluster.objects("restored", ".segment") == kept

@@ -6,6 +6,7 @@ use chronik_base::NodeId;
 use chronik_meta::{Command, Image, MetaError};
 use chronik_quorum::QuorumRole;
 use chronik_status::{PromoteRequest, PromoteResponse, Refusal};
+use chronik_tiering::RemoteStorage;
 
 use super::Administration;
 
@@ -35,8 +36,21 @@ impl Administration {
     ///
     /// # Errors
     /// The cause and the remedy.
-    pub(crate) async fn promote(&self, request: PromoteRequest) -> Result<PromoteResponse, Refusal> {
+    pub(crate) async fn promote(
+        &self,
+        request: PromoteRequest,
+        storage: &RemoteStorage,
+    ) -> Result<PromoteResponse, Refusal> {
         let former = self.former_voters()?;
+        if !request.unclean && storage.has_missed_uploads().await {
+            return Err(Refusal {
+                error: "this node has missed the latest recovery point in the bucket: once promoted, it would reuse the \
+                        offsets of uploaded records, and could upload nothing"
+                    .to_owned(),
+                see: "stop it and run `chronik cluster recover`, which adopts those uploads; or promote it anyway with --unclean"
+                    .to_owned(),
+            });
+        }
         let before = self.metadata.image();
         let outlook = if request.voters_are_gone {
             self.take_over(&former, request.unclean).await?;

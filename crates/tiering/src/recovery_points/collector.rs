@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_base::{Backoff, Capacity, TopicId};
 use chronik_meta::{Command, Image, RemoteLog};
@@ -33,6 +34,32 @@ pub(crate) struct Collector {
     context: Arc<TieringContext>,
     state: Arc<TieringState>,
     swept: Mutex<SweptLogs>,
+    /// The horizon does not pass this point.
+    horizon_max: AtomicU64,
+    /// Excludes a purge while a topic is restored: it would delete the point, and the copies of the objects.
+    restoring: Mutex<()>,
+}
+
+/// Keeps recovery points and their objects while it lives.
+pub(crate) struct PointHold<'a> {
+    horizon_max: &'a AtomicU64,
+    no_passes: Option<MutexGuard<'a, SweptLogs>>,
+    _no_purges: MutexGuard<'a, ()>,
+}
+
+impl PointHold<'_> {
+    /// Keeps only point `number` and the later ones.
+    pub(crate) fn narrow(mut self, number: u64) -> Self {
+        self.horizon_max.store(number, Ordering::Relaxed);
+        self.no_passes = None;
+        self
+    }
+}
+
+impl Drop for PointHold<'_> {
+    fn drop(&mut self) {
+        self.horizon_max.store(u64::MAX, Ordering::Relaxed);
+    }
 }
 
 /// Removes the remote logs of deleted topics from the metadata.
@@ -56,12 +83,19 @@ pub(crate) async fn forget(
 
 impl Collector {
     pub(crate) fn new(context: &Arc<TieringContext>, state: &Arc<TieringState>) -> Arc<Self> {
-        Arc::new(Self { context: context.clone(), state: state.clone(), swept: Mutex::default() })
+        Arc::new(Self {
+            context: context.clone(),
+            state: state.clone(),
+            swept: Mutex::default(),
+            horizon_max: AtomicU64::new(u64::MAX),
+            restoring: Mutex::default(),
+        })
     }
 
     /// Stops all deletions while the result lives.
-    pub(crate) async fn pause(&self) -> MutexGuard<'_, SweptLogs> {
-        self.swept.lock().await
+    pub(crate) async fn hold(&self) -> PointHold<'_> {
+        let _no_purges = self.restoring.lock().await;
+        PointHold { horizon_max: &self.horizon_max, no_passes: Some(self.swept.lock().await), _no_purges }
     }
 
     /// Runs until it is dropped.
@@ -100,13 +134,13 @@ impl Collector {
         let (mut swept, objects) = (self.swept.lock().await, store.objects());
         let (cluster, wall_ms) = (self.context.metadata.image().cluster_id(), self.context.node.wall_ms());
         let until_ms = wall_ms.saturating_sub_unsigned(delay_ms);
-        let Some(horizon) =
-            RecoveryPoint::nearest(&*objects, cluster, |point| point.written_ms <= until_ms).await?
-        else {
+        let horizon_max = self.horizon_max.load(Ordering::Relaxed);
+        let is_expired = |point: &RecoveryPoint| point.written_ms <= until_ms && point.number <= horizon_max;
+        let Some(horizon) = RecoveryPoint::nearest(&*objects, cluster, is_expired).await? else {
             return Ok(0);
         };
         self.state.history.lock().oldest = Some((horizon.number, horizon.time_ms));
-        if horizon.written_ms > until_ms {
+        if !is_expired(&horizon) {
             return Ok(0);
         }
         let Some(latest) = store.own_recovery_point(&self.context.metadata).await? else { return Ok(0) };
@@ -122,6 +156,7 @@ impl Collector {
 
     /// Deletes everything that the latest recovery point does not need. Returns the number of points and other objects.
     pub(crate) async fn purge(&self, store: &TieredStore) -> Result<(u64, u64), TieringError> {
+        let _no_restores = self.restoring.lock().await;
         let (mut swept, objects) = (self.swept.lock().await, store.objects());
         let Some(horizon) = store.own_recovery_point(&self.context.metadata).await? else {
             return Ok((0, 0));

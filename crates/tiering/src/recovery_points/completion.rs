@@ -241,13 +241,20 @@ impl PendingPoint<'_> {
         Ok(())
     }
 
-    /// Returns the deleted topics that have remote logs, or that a remaining recovery point has.
+    /// Returns the deleted topics that have remote logs, that a remaining recovery point has, or that have replaced one of
+    /// those under its name.
     fn deleted_topics(&self, now: &Image) -> BTreeMap<TopicId, DeletedTopic> {
         let mut deleted = self.previous.map(|point| point.deleted.clone()).unwrap_or_default();
         let (time_ms, is_gone) = (self.cut.time_ms, |id: &TopicId| now.topic_by_id(id).is_none());
         let stored = BTreeSet::from_iter(now.remote_logs().map(|((topic, _), _)| topic).filter(is_gone));
-        let oldest = self.state.history.lock().oldest.map_or(1, |(number, _)| number);
-        deleted.retain(|id, topic| stored.contains(id) || (is_gone(id) && topic.last_point >= oldest));
+        let history = self.state.history.lock();
+        let oldest = history.oldest.map_or(1, |(number, _)| number);
+        let restorable = deleted.values().filter(|topic| topic.last_point >= oldest);
+        let names = BTreeSet::from_iter(restorable.map(|topic| topic.name.clone()));
+        deleted.retain(|id, topic| {
+            let is_namesake = topic.last_point == 0 && names.contains(&topic.name);
+            stored.contains(id) || (is_gone(id) && (topic.last_point >= oldest || is_namesake))
+        });
         if let Some(point) = self.previous {
             for topic in point
                 .image
@@ -259,6 +266,9 @@ impl PendingPoint<'_> {
                     DeletedTopic { name: topic.name.to_string(), last_point: point.number, time_ms },
                 );
             }
+        }
+        for (id, name) in history.unsaved.iter().filter(|(id, _)| is_gone(id)) {
+            deleted.entry(*id).or_insert_with(|| DeletedTopic { name: name.clone(), last_point: 0, time_ms });
         }
         for id in stored {
             deleted.entry(id).or_insert(DeletedTopic { time_ms, ..DeletedTopic::default() });

@@ -8,7 +8,7 @@ use chronik_base::{TopicId, Uuid};
 use chronik_context::topic_names::{OFFSETS_TOPIC, is_tiered};
 use chronik_meta::{ImportedPartition, ImportedTopic, RemoteLog, Topic};
 use chronik_remote::{InheritedLog, PartitionCut, PartitionPrefix, RecoveryPoint, RestoreOptions};
-use chronik_status::{RestoredPartition, RestoredRecords};
+use chronik_status::{RemoteNotice, RestoredPartition, RestoredRecords, bytes, count};
 use chronik_store::ObjectStore;
 
 use super::import::{assign, source_log};
@@ -17,6 +17,8 @@ use crate::error::TieringError;
 
 /// The source may have used later leader epochs after the recovery point.
 const EPOCH_MARGIN: i32 = 1_000;
+/// The checksums of this many bytes are verified. Reading a whole bucket would delay a recovery by hours.
+const VERIFIED_BYTES_MAX: u64 = 256 << 20;
 
 /// How partitions are restored.
 #[derive(Clone)]
@@ -40,13 +42,14 @@ impl Inheritance {
         point: &RecoveryPoint,
         topics: &[Arc<Topic>],
     ) -> Result<(Vec<ImportedTopic>, Vec<RestoredPartition>), TieringError> {
-        let mut tasks = Vec::new();
+        let (mut tasks, unread) = (Vec::new(), self.unread(point, topics));
         for topic in topics {
             for (index, cut) in (0..).zip(point.cuts.get(&topic.id).into_iter().flatten()) {
                 let (this, topic, cut) = (self.clone(), topic.clone(), cut.clone());
                 let source = (point.image.cluster_id(), source_log(point, &topic, index));
+                let reads_records = !unread.contains_key(&(topic.id, index));
                 tasks.push(async move {
-                    let inherited = this.partition(&topic, index, source, &cut).await;
+                    let inherited = this.partition(&topic, index, source, &cut, reads_records).await;
                     Ok((
                         (topic.id, index),
                         inherited.map_err(|error| {
@@ -81,6 +84,31 @@ impl Inheritance {
         Ok((imports, reports))
     }
 
+    /// Returns the largest partitions and their bytes. Only the sizes of their segments are checked.
+    fn unread(&self, point: &RecoveryPoint, topics: &[Arc<Topic>]) -> BTreeMap<(TopicId, i32), u64> {
+        if self.skip_damaged && self.copy.is_some() {
+            return BTreeMap::new();
+        }
+        let sizes = topics.iter().filter(|topic| is_tiered(&topic.name, &topic.configs)).flat_map(|topic| {
+            let ids = topic.partitions.iter().map(|(index, _)| (topic.id, index));
+            ids.filter_map(|id| Some((id, point.image.remote_log(id.0, id.1)?.bytes)))
+        });
+        beyond(sizes.collect(), VERIFIED_BYTES_MAX)
+    }
+
+    /// Says how much of `topics` was not verified.
+    pub(crate) fn unread_notice(&self, point: &RecoveryPoint, topics: &[Arc<Topic>]) -> Option<RemoteNotice> {
+        let unread = self.unread(point, topics);
+        (!unread.is_empty()).then(|| RemoteNotice {
+            what: format!(
+                "the checksums of {} with {} were not verified, only the sizes of the segments",
+                count(unread.len() as u64, "large partition", "large partitions"),
+                bytes(unread.into_values().fold(0, u64::saturating_add))
+            ),
+            action: "after the restore, run `chronik storage verify --read-records`".to_owned(),
+        })
+    }
+
     /// Returns a partition's new remote log, the highest leader epoch of its records, and its report.
     async fn partition(
         &self,
@@ -88,6 +116,7 @@ impl Inheritance {
         index: i32,
         (cluster, source): (Uuid, RemoteLog),
         cut: &PartitionCut,
+        reads_records: bool,
     ) -> Result<(RemoteLog, i32, RestoredPartition), TieringError> {
         let (is_tiered, mut inherited) =
             (is_tiered(&topic.name, &topic.configs), InheritedLog::empty(cut.end));
@@ -100,7 +129,7 @@ impl Inheritance {
                 prefix,
                 &source,
                 cut,
-                RestoreOptions { extends, reads_records: self.skip_damaged && self.copy.is_some() },
+                RestoreOptions { extends, reads_records },
             )
             .await?;
         }
@@ -149,5 +178,26 @@ impl Inheritance {
             cause,
         };
         Ok((log, leader_epoch, report))
+    }
+}
+
+/// Returns the entries that remain once the smallest have used up `budget`.
+fn beyond<K: Ord>(mut sizes: Vec<(K, u64)>, mut budget: u64) -> BTreeMap<K, u64> {
+    sizes.sort_by_key(|(_, size)| *size);
+    let rest = sizes
+        .into_iter()
+        .skip_while(|(_, size)| budget.checked_sub(*size).inspect(|left| budget = *left).is_some());
+    rest.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_smallest_partitions_are_verified_first() {
+        let sizes = vec![('a', 70), ('b', u64::MAX), ('c', 10), ('d', 30), ('e', 0)];
+        assert_eq!(beyond(sizes.clone(), 109), [('a', 70), ('b', u64::MAX)].into());
+        assert_eq!(beyond(sizes, 110), [('b', u64::MAX)].into());
     }
 }

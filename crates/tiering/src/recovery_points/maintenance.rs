@@ -121,12 +121,17 @@ impl StoreMaintenance {
         if self.state.deletion_delay_ms() == Some(0) {
             return Ok(None);
         }
+        let ids = Arc::<[_]>::from_iter(topics.iter().copied().map(Uuid));
+        self.state.note_unsaved(&ids);
         tokio::time::timeout(PRESERVE_WAIT, uploader.store.writable())
             .await
             .map_err(|_| TieringError::Unavailable("the object store is not checked yet".to_owned()))??;
         let nodes = self.context.upgraded_nodes()?;
-        let _waiting = self.state.begin_deletion(topics.iter().copied().map(Uuid).collect());
+        let waiting = self.state.begin_deletion(ids);
         if self.mark_last_cuts(&nodes, topics, false).await?.is_whole {
+            // Those that no point has are empty.
+            let mut history = self.state.history.lock();
+            waiting.iter().for_each(|id| _ = history.unsaved.remove(id));
             return Ok(None);
         }
         self.participant.call_all::<()>(&nodes, &RemoteStorageCall::Flush).await;

@@ -9,7 +9,7 @@ use chronik_context::topic_names::{
 };
 use chronik_meta::{Command, Configs, Image, ImportedTopic, LinkCommand, Topic};
 use chronik_remote::RecoveryPoint;
-use chronik_status::{RemoteNotice, RestoreRequest, RestoreResponse, StateKind, StateMover, names};
+use chronik_status::{RemoteNotice, RestoreRequest, RestoreResponse, StateKind, StateMover, count, names};
 
 use super::import::{choose_cluster, effective_configs, point_at, replication_factor};
 use super::inherit::Inheritance;
@@ -25,6 +25,7 @@ use crate::state::TieringState;
 const PRODUCER_ID_MARGIN: i64 = 1 << 30;
 /// How long the partitions of declared topics may take to get a leader.
 const LEADERS_MS: u64 = 10_000;
+const RETENTION_NOTICES_MAX: usize = 100;
 const START_OVER: &str =
     "stop the nodes, delete their data directories, and start them again while no client can connect";
 
@@ -137,8 +138,9 @@ impl Restorer {
                 .acl_notice(&point.image)
                 .into_iter()
                 .chain(left_behind(&point))
+                .chain(inheritance.unread_notice(&point, &topics))
                 .chain(unknown_defaults)
-                .chain(retention)
+                .chain(capped(retention))
                 .collect(),
             partitions,
         };
@@ -286,6 +288,19 @@ impl Restorer {
     }
 }
 
+/// Limits the notices about retention, of which each topic may have some.
+fn capped(mut notices: Vec<RemoteNotice>) -> Vec<RemoteNotice> {
+    let omitted = notices.split_off(notices.len().min(RETENTION_NOTICES_MAX)).len() as u64;
+    notices.extend((omitted > 0).then(|| {
+        RemoteNotice {
+            what: format!("omitted {} about retention", count(omitted, "more warning", "more warnings")),
+            action: "check the topics' retention.ms and retention.bytes with `chronik export --only topics`"
+                .to_owned(),
+        }
+    }));
+    notices
+}
+
 /// Names what the source had, and a restore does not carry.
 fn left_behind(point: &RecoveryPoint) -> impl Iterator<Item = RemoteNotice> {
     StateMover::ClusterRestore.left_behind().filter_map(|(kind, remedy)| {
@@ -320,6 +335,13 @@ fn skip_producer_ids(source: &Image) -> Vec<Command> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_warnings_about_retention_are_bounded() {
+        let notices = |count| capped(vec![RemoteNotice::default(); count]);
+        assert_eq!(notices(100).len(), 100);
+        assert_eq!(notices(5_000).pop().unwrap().what, "omitted 4,900 more warnings about retention");
+    }
 
     #[test]
     fn a_restored_cluster_continues_above_low_and_high_producer_ids() {

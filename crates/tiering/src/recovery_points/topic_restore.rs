@@ -22,6 +22,7 @@ use super::restored_groups::PointGroups;
 use crate::calls::{LogEnds, RemoteStorageCall};
 use crate::context::TieringContext;
 use crate::error::TieringError;
+use crate::state::TieringState;
 use crate::store::TieredStore;
 
 /// A request returns the progress after this long.
@@ -39,6 +40,7 @@ struct RunningRestore {
 /// Runs one restore at a time, on the metadata leader.
 pub(crate) struct TopicRestorer {
     context: Arc<TieringContext>,
+    state: Arc<TieringState>,
     collector: Arc<Collector>,
     participant: Arc<Participant>,
     running: Mutex<Option<RunningRestore>>,
@@ -47,11 +49,13 @@ pub(crate) struct TopicRestorer {
 impl TopicRestorer {
     pub(crate) fn new(
         context: &Arc<TieringContext>,
+        state: &Arc<TieringState>,
         collector: &Arc<Collector>,
         participant: &Arc<Participant>,
     ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
+            state: state.clone(),
             collector: collector.clone(),
             participant: participant.clone(),
             running: Mutex::default(),
@@ -121,9 +125,10 @@ impl TopicRestorer {
     ) -> Result<TopicRestoreResponse, TieringError> {
         let (context, name) = (&*self.context, request.new_name.as_ref().unwrap_or(&request.topic));
         store.writable().await?;
-        let _no_deletions = self.collector.pause().await;
+        let hold = self.collector.hold().await;
         let image = context.metadata.image();
         let (point, source) = self.find(store, &image, request).await?;
+        let _hold = hold.narrow(point.number);
         let was_deleted = image.topic_by_id(&source.id).is_none();
         let earlier =
             image.topic(name).filter(|topic| was_deleted && topic.id == marked(topic.id, &point, &source));
@@ -208,7 +213,9 @@ impl TopicRestorer {
             true => groups.restore((!request.dry_run).then_some(id)).await,
             false => (Vec::new(), Vec::from_iter(groups.left_behind())),
         };
-        warnings.extend(notices);
+        warnings.extend(
+            notices.into_iter().chain(inheritance.unread_notice(&point, std::slice::from_ref(&source))),
+        );
         let copied_bytes = copied.load(Ordering::Relaxed);
         Ok(TopicRestoreResponse { copied_bytes, partitions, groups, warnings, ..response })
     }
@@ -251,11 +258,16 @@ impl TopicRestorer {
         request: &TopicRestoreRequest,
     ) -> Result<(RecoveryPoint, Arc<Topic>), TieringError> {
         let (objects, name) = (store.objects(), &*request.topic);
+        // Read first, because a later point than the one that is loaded takes these over.
+        let unsaved = self.state.unsaved_topics(name);
         let mut point = point_at(&self.context, &*objects, image.cluster_id(), request.at_ms).await?;
         let tiered = |point: &RecoveryPoint| {
             point.image.topic(name).filter(|topic| is_tiered(name, &topic.configs)).cloned()
         };
         let is_just_deleted = tiered(&point).is_some_and(|topic| image.topic_by_id(&topic.id).is_none());
+        if request.at_ms.is_none() {
+            check_saved(image, &point, name, &unsaved, is_just_deleted)?;
+        }
         let last =
             point.deleted.values().filter(|topic| topic.name == name).map(|topic| topic.last_point).max();
         if let Some(last) = last.filter(|_| request.at_ms.is_none() && !is_just_deleted) {
@@ -281,6 +293,29 @@ impl TopicRestorer {
             ))),
         }
     }
+}
+
+/// Fails if no recovery point has the last deleted topic of that name, so that an earlier one is not mistaken for it.
+fn check_saved(
+    image: &Image,
+    latest: &RecoveryPoint,
+    name: &str,
+    unsaved: &[TopicId],
+    is_just_deleted: bool,
+) -> Result<(), TieringError> {
+    let is_unknown = |id: &TopicId| {
+        image.topic_by_id(id).or(latest.image.topic_by_id(id)).is_none() && !latest.deleted.contains_key(id)
+    };
+    let namesakes = latest.deleted.values().filter(|topic| topic.name == name && !is_just_deleted);
+    // Of two that were deleted between the same points, the earlier one is in the first.
+    let last = namesakes.max_by_key(|topic| (topic.time_ms, topic.last_point == 0));
+    if unsaved.iter().any(is_unknown) || last.is_some_and(|topic| topic.last_point == 0) {
+        return Err(TieringError::Conflict(format!(
+            "the last topic {name} was deleted while no recovery point could be written, and cannot be restored. For \
+             another topic of that name, pass --at with a time at which it existed"
+        )));
+    }
+    Ok(())
 }
 
 /// Ends the id of a restored topic with 32 bits from its source and the recovery point, by which a repeated request
