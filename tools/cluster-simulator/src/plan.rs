@@ -58,6 +58,8 @@ pub enum Episode {
     LastReplica,
     /// A topic or another cluster is restored from the bucket, or a read replica follows it.
     Restore,
+    /// A queue's topic is deleted and restored, or its cluster is restored.
+    QueueRestore,
     /// A survivor is recovered, a copy of the cluster runs, and one node may have another store.
     Ownership,
     /// Tiering is turned off while a new replica leads.
@@ -72,7 +74,7 @@ pub enum Episode {
 
 impl Episode {
     fn uses_bucket(&self) -> bool {
-        matches!(self, Self::Restore | Self::Ownership | Self::TurnOff)
+        matches!(self, Self::Restore | Self::QueueRestore | Self::Ownership | Self::TurnOff)
     }
 
     /// Returns whether it works with a standalone leader and this many nodes in all.
@@ -215,8 +217,9 @@ impl Plan {
         let upgrades = episodes.contains(&Episode::Upgrade);
         let has_victim = episodes.iter().any(|episode| episode.destroys_data())
             || chance(15) && !is_standalone && !upgrades;
-        let (uses_bucket, restores) =
-            (episodes.iter().any(Episode::uses_bucket), episodes.contains(&Episode::Restore));
+        let uses_bucket = episodes.iter().any(Episode::uses_bucket);
+        let restores =
+            episodes.iter().any(|episode| matches!(episode, Episode::Restore | Episode::QueueRestore));
         let has_link = episodes.contains(&Episode::Link);
         let needs_features =
             episodes.iter().any(|episode| matches!(episode, Episode::Queue | Episode::UnreadableLeader));

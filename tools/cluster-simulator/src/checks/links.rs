@@ -12,6 +12,7 @@ use crate::clients::connection::{SimulatedClient, message};
 use crate::clients::consumer::{EARLIEST, LATEST, fetch_unchecked, list_offset};
 use crate::clients::offsets::fetch_partition_offset;
 use crate::clients::producer::PendingBatch;
+use crate::clients::queue_progress::PartitionWorker;
 use crate::history::LogEntry;
 use crate::host::time::sleep_ms;
 use crate::host::trace::{OrFail, ensure};
@@ -110,6 +111,22 @@ pub async fn check_groups(world: &'static World, expected: RangeInclusive<i64>) 
     .await;
     let offset = fetch_partition_offset(client, MOVED_GROUP, EVENTS).await;
     ensure!(offset == LOCAL_COMMIT, "the link has overwritten a local group's offset with {offset}");
+}
+
+/// The source's queue skips no job, nor a record that was written here. After a promotion, it repeats none.
+pub async fn check_queue(source: &ModelSource) {
+    let (world, linked) = (source.world, source.world.linked_topic(EVENTS.topic));
+    let start = source.queue_start.get().min(linked.ends[&EVENTS.index].local_end);
+    let offsets = start.max(source.log(EVENTS).start)..latest_offset(world, EVENTS).await;
+    let mut jobs = read_mirror(world, (EVENTS, world.state_of(EVENTS).replicas[0]), offsets).await;
+    jobs.retain(|_, one| matches!(one.entry, LogEntry::Record(_)));
+    let mut worker = PartitionWorker::new(world, &source.queue, (EVENTS.topic.name(), EVENTS.index));
+    let first = worker.drain(&jobs.into_keys().collect()).await.pop_first();
+    let is_failover = matches!(linked.state, MirrorState::Promoted { is_failover: true, .. });
+    ensure!(
+        is_failover || first >= Some(start),
+        "the queue starts at {start}, but gets the job at {first:?}"
+    );
 }
 
 /// Every replica has a prefix of the source's log, and then only local writes. The prefix includes the `mirrored`

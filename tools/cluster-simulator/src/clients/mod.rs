@@ -10,6 +10,7 @@ pub mod offsets;
 mod pipelining;
 pub mod producer;
 pub mod queue;
+pub mod queue_progress;
 mod session_consumer;
 mod share_consumer;
 mod transactions;

@@ -4,7 +4,10 @@ use chronik_base::NodeId;
 use chronik_meta::RemoteLogKind;
 use chronik_remote::RecoveryPoint;
 use chronik_simulated_disk::Crash;
-use chronik_status::{RecoveryPointStatus, RestoreRequest, RestoredRecords, TopicRestoreRequest};
+use chronik_status::{
+    RecoveryPointStatus, RestoreRequest, RestoreResponse, RestoredRecords, TopicRestoreRequest,
+    TopicRestoreResponse,
+};
 
 use super::operator::delete_some_records;
 use super::storm;
@@ -29,7 +32,7 @@ async fn latest_point(world: &World) -> RecoveryPointStatus {
 }
 
 /// Returns a scheduled recovery point, and a state that precedes it.
-async fn next_point(world: &World) -> (RecoveryPointStatus, CommittedState) {
+pub(super) async fn next_point(world: &World) -> (RecoveryPointStatus, CommittedState) {
     let (mut state, known) = (CommittedState::now(world), latest_point(world).await.number);
     let point = eventually(90_000, async || {
         Some(latest_point(world).await)
@@ -96,16 +99,7 @@ pub async fn restore(world: &'static World) {
             at_ms,
             ..Default::default()
         };
-        let response = world
-            .with_storage(|storage| {
-                let request = request.clone();
-                async move {
-                    Some(storage.restore_topic(request).await?)
-                        .filter(|response| response.done)
-                        .ok_or("the restore does not end".to_owned())
-                }
-            })
-            .await;
+        let response = restore_topic(world, request).await;
         check_restore(
             world,
             world,
@@ -117,20 +111,7 @@ pub async fn restore(world: &'static World) {
             .await
             .or_fail("DeleteTopics fails");
     }
-    let (drill, source) = (world.other_cluster(1, world.protected_bucket(), &[]), world.image().cluster_id());
-    wait_until_healthy(drill).await;
-    let request = || RestoreRequest {
-        from: STORE_URL.to_owned(),
-        cluster_id: Some(source.to_string()),
-        at_ms,
-        ..Default::default()
-    };
-    let response = drill
-        .with_storage(|storage| {
-            let request = request();
-            async move { storage.restore(request, Default::default()).await }
-        })
-        .await;
+    let ((drill, response), source) = (start_drill(world, at_ms).await, world.image().cluster_id());
     let report = |one: PartitionId| {
         Some((
             one,
@@ -163,6 +144,45 @@ pub async fn restore(world: &'static World) {
         wait_until_healthy(drill).await;
     }
     check_restore(world, drill, reports, &expected).await;
+    end_drill(world, drill);
+}
+
+pub(super) async fn restore_topic(world: &World, request: TopicRestoreRequest) -> TopicRestoreResponse {
+    world
+        .with_storage(|storage| {
+            let request = request.clone();
+            async move {
+                Some(storage.restore_topic(request).await?)
+                    .filter(|response| response.done)
+                    .ok_or("the restore does not end".to_owned())
+            }
+        })
+        .await
+}
+
+/// Restores the cluster into a new one.
+pub(super) async fn start_drill(
+    world: &'static World,
+    at_ms: Option<i64>,
+) -> (&'static World, RestoreResponse) {
+    let (drill, source) = (world.other_cluster(1, world.protected_bucket(), &[]), world.image().cluster_id());
+    wait_until_healthy(drill).await;
+    let request = || RestoreRequest {
+        from: STORE_URL.to_owned(),
+        cluster_id: Some(source.to_string()),
+        at_ms,
+        ..Default::default()
+    };
+    let response = drill
+        .with_storage(|storage| {
+            let request = request();
+            async move { storage.restore(request, Default::default()).await }
+        })
+        .await;
+    (drill, response)
+}
+
+pub(super) fn end_drill(world: &World, drill: &World) {
     let directory = drill.image().cluster_id().to_hex();
     drill.machine(1).kill(Crash::Kill);
     world.bucket.state.lock().objects.retain(|key, _| !key.contains(&directory));

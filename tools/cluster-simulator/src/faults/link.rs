@@ -44,6 +44,7 @@ pub async fn run(world: &'static World) {
     for (partition, end) in PARTITIONS.into_iter().zip(mirrored) {
         check_cutover(source, partition, end).await;
     }
+    check_queue(source).await;
     delete(world).await;
     world.is_idle.set(false);
 }
@@ -203,6 +204,7 @@ async fn cut_over(source: &ModelSource) -> Vec<i64> {
     (0..within(0..30)).for_each(|_| source.write(pick(&PARTITIONS)));
     let last_commit = source.log(EVENTS).end;
     let synced_commit = source.group_offset.replace(last_commit);
+    source.queue_start.update(|start| pick(&[start, start.midpoint(last_commit), last_commit]));
     let request = |links: Arc<Links>| {
         // The short timeout rolls a promotion back.
         let timeout_ms = Some(pick(&[1_000, 20_000, 20_000]));

@@ -9,6 +9,7 @@ mod link;
 mod lost_metadata;
 mod node;
 mod operator;
+mod queue_restore;
 pub mod upgrade;
 
 use chronik_simulated_disk::Crash;
@@ -57,6 +58,7 @@ pub async fn run(world: &'static World, episode: Episode) {
         Episode::LostMetadata => lost_metadata::run(world).await,
         Episode::Restore if chance(25) => backups::follow(world).await,
         Episode::Restore => backups::restore(world).await,
+        Episode::QueueRestore => Box::pin(queue_restore::run(world)).await,
         Episode::Ownership => backups::ownership(world).await,
         Episode::Queue => queue::run(world, chance(50).then(|| storm(world, within(6..20)))).await,
         Episode::Link => Box::pin(link::run(world)).await,

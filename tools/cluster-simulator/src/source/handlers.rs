@@ -7,6 +7,7 @@ use chronik_base::{Chunk, ErrorCode, NodeId};
 use chronik_protocol::messages::api_versions::{ApiVersion, ApiVersionsResponse};
 use chronik_protocol::messages::describe_configs::*;
 use chronik_protocol::messages::describe_groups::*;
+use chronik_protocol::messages::describe_share_group_offsets::*;
 use chronik_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, FetchableTopicResponse, PartitionData,
 };
@@ -78,6 +79,7 @@ impl ModelBroker {
             ApiKey::ListGroups => request.respond(self.list_groups()),
             ApiKey::DescribeGroups => request.respond(describe_groups(request.decode(body))),
             ApiKey::OffsetFetch => request.respond(self.group_offsets()),
+            ApiKey::DescribeShareGroupOffsets => request.respond(self.start_offsets()),
             ApiKey::FindCoordinator => {
                 request.respond(message!(FindCoordinatorResponse { node_id: self.source.coordinator.get() }))
             }
@@ -97,6 +99,7 @@ impl ModelBroker {
             (ApiKey::ListGroups, 4),
             (ApiKey::DescribeGroups, 5),
             (ApiKey::OffsetFetch, 7),
+            (ApiKey::DescribeShareGroupOffsets, 0),
             (ApiKey::FindCoordinator, 3),
         ];
         let apis =
@@ -264,9 +267,28 @@ impl ModelBroker {
     }
 
     fn list_groups(&self) -> ListGroupsResponse {
-        let ids = [FOLLOWING_GROUP, MOVED_GROUP].into_iter().filter(|_| self.is_coordinator());
-        let groups = ids.map(|id| message!(ListedGroup { group_id: id.into(), group_state: "Empty".into() }));
+        let all = [(FOLLOWING_GROUP, ""), (MOVED_GROUP, ""), (&*self.source.queue, "share")];
+        let groups = all.into_iter().filter(|_| self.is_coordinator()).map(|(id, protocol)| {
+            message!(ListedGroup {
+                group_id: id.into(),
+                protocol_type: protocol.into(),
+                group_state: "Empty".into()
+            })
+        });
         message!(ListGroupsResponse { groups: groups.collect() })
+    }
+
+    fn start_offsets(&self) -> DescribeShareGroupOffsetsResponse {
+        let (partition_index, start_offset) = (EVENTS.index, self.source.queue_start.get());
+        let partitions =
+            vec![message!(DescribeShareGroupOffsetsResponsePartition { partition_index, start_offset })];
+        let topic_name = EVENTS.topic.name().into();
+        let group = message!(DescribeShareGroupOffsetsResponseGroup {
+            group_id: self.source.queue.as_str().into(),
+            topics: vec![message!(DescribeShareGroupOffsetsResponseTopic { topic_name, partitions })],
+            error_code: if self.is_coordinator() { 0 } else { ErrorCode::NotCoordinator.code() }
+        });
+        message!(DescribeShareGroupOffsetsResponse { groups: vec![group] })
     }
 
     fn group_offsets(&self) -> OffsetFetchResponse {

@@ -44,6 +44,10 @@ pub struct ModelSource {
     pub world: &'static World,
     /// The offset that both groups have committed.
     pub group_offset: Cell<i64>,
+    /// A share group that runs only at the source. Each source has its own, because the last one has run here.
+    pub queue: String,
+    /// Its start offset in [`EVENTS`].
+    pub queue_start: Cell<i64>,
     /// The highest versions of Fetch and Metadata.
     versions: (i16, i16),
     topic_ids: BTreeMap<Topic, TopicId>,
@@ -58,6 +62,8 @@ impl ModelSource {
         let source: &Self = Box::leak(Box::new(Self {
             world,
             group_offset: Cell::default(),
+            queue: format!("source-jobs-{}", now_us()),
+            queue_start: Cell::default(),
             // Kafka 2.4 has no topic ids, and 2.8 fetches by name.
             versions: pick(&[(11, 9), (12, 11), (18, 13)]),
             topic_ids: TOPICS.map(|topic| (topic, random::uuid())).into(),
@@ -131,10 +137,11 @@ impl ModelSource {
         }
     }
 
-    /// The groups commit any valid offset, also an earlier one.
+    /// The groups commit any valid offset, also an earlier one. The queue completes some jobs.
     pub fn commit_offsets(&self) {
         let log = self.log(EVENTS);
         self.group_offset.set(within(log.start as u64..log.end as u64 + 1) as i64);
+        self.queue_start.update(|start| (start + within(0..8) as i64).clamp(log.start, log.end));
     }
 
     pub fn elect(&self, partition: PartitionId, epochs_max: u64) {
