@@ -344,3 +344,17 @@ def test_a_follower_that_has_missed_uploads_is_recovered_instead_of_promoted(sta
         leader.attempt("topic", "elect", "events", "--unclean")
         assert leader.values("events") == [b"missed"]
         leader.run("storage", "sync")
+
+
+def test_dead_letters_without_a_copy_are_redriven_from_a_restored_topic(start):
+    cluster = start("cluster", ONLY_ON_SYNC)
+    cluster.create("dlq.jobs", errors_deadletterqueue_group_enable="true")
+    cluster.run("group", "alter", "workers", "--set=share.auto.offset.reset=earliest")
+    cluster.run("group", "alter", "workers", "--set=errors.deadletterqueue.topic.name=dlq.jobs")
+    cluster.produce(cluster.create("jobs", **TIERED), [b"failed"])
+    cluster.attempt("consume", "jobs", "--share-group", "workers", "--exec", "exit 65")
+    until("a dead letter", lambda: cluster.values("dlq.jobs"))
+    cluster.run("topic", "delete", "jobs")
+    cluster.run("topic", "restore", "jobs")
+    assert cluster.attempt("group", "redrive", "workers", "--all").returncode == 0
+    assert jobs(cluster) == ["failed"]

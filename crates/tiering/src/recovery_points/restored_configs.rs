@@ -69,7 +69,7 @@ pub(super) fn keep_records(
             RemoteNotice {
                 what: format!("{name} = {old_text} deletes restored records of {topic} within minutes"),
                 action: format!(
-                    "to keep them, restore again with --config {name}={new}"
+                    "to keep them, restore again with --config {name}={new}, under another name or into a new cluster"
                 ),
             }
         } else {

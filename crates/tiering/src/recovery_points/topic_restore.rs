@@ -197,7 +197,13 @@ impl TopicRestorer {
         let mut warnings =
             keep_records(name, &mut configs, &request.configs, &logs, settings, context.node.wall_ms());
         if let Some(mut topic) = topics.pop().filter(|_| !request.dry_run) {
-            (topic.name, topic.id, topic.created) = (name.clone(), id, context.node.wall_ms());
+            // A dead letter finds its record only in a topic that is older than itself.
+            let is_same = was_deleted
+                && *name == request.topic
+                && request.at_ms.is_none()
+                && partitions.iter().all(|report| report.records == RestoredRecords::Complete);
+            let created = if is_same { source.created } else { context.node.wall_ms() };
+            (topic.name, topic.id, topic.created) = (name.clone(), id, created);
             topic.configs = configs;
             // Another leader may have purged the copies.
             if !context.is_leader() {
