@@ -15,8 +15,8 @@ const REFERENCES_MAX: usize = 1_000;
 /// The level that allows any version.
 const UNCHECKED: &str = "NONE";
 /// The remedy for a declared id that the registry cannot give.
-pub(crate) const WITHOUT_IDS: &str = "remove `id` or pass --ignore-schema-ids, but then copy no records byte for byte: they \
-    would be read with other schemas";
+pub(crate) const WITHOUT_IDS: &str = "remove `id` or use `chronik apply --ignore-schema-ids`, but then copy no records byte for \
+    byte: they would be read with other schemas";
 
 /// The subjects after the registrations so far.
 struct SimulatedRegistry {

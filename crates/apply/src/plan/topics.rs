@@ -2,12 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_client::DEAD_LETTER_TOPIC;
+
 use super::data_loss::TopicDefaults;
 use super::planner::{ApplyPlanner, edits};
 use crate::change::{ResourceChange, ValueEdit, edited};
 use crate::configs::{ConfigLevel, ConfigValues, is_temporary};
 use crate::resources::ExistingTopic;
 use crate::spec::SpecSection;
+
+const DELAY_HEADER: &str = "share.delay.header";
 
 /// Retention acts at once, so each change is judged against the state that the earlier ones leave. Overrides are set
 /// before the defaults change and removed afterwards, so that moving a value between the two loses nothing. Overrides
@@ -85,8 +89,20 @@ pub(super) fn alter_groups(planner: &mut ApplyPlanner<'_>) {
     for name in declared.keys().chain(current.keys()).collect::<BTreeSet<_>>() {
         let [old, new] = [current, declared].map(|groups| groups.get(name).unwrap_or(&none));
         let edits = config_edits(planner, ConfigLevel::Group, name, old, new);
+        let ends = |config: &str| {
+            let is_set = |value: &Option<String>| value.as_ref().is_some_and(|value| !value.is_empty());
+            edits.iter().any(|edit| edit.name == config && is_set(&edit.old) && !is_set(&edit.new))
+        };
+        if ends(DELAY_HEADER) {
+            planner
+                .plan
+                .warnings
+                .push(format!("group {name}: without {DELAY_HEADER}, delayed jobs run at once"));
+        }
+        let loss =
+            ends(DEAD_LETTER_TOPIC).then(|| "jobs that fail are dropped without a dead letter".to_owned());
         if !edits.is_empty() {
-            planner.add(ResourceChange::AlterGroup(name.clone(), edits));
+            planner.add_with_loss(ResourceChange::AlterGroup(name.clone(), edits), Vec::from_iter(loss));
         }
     }
 }

@@ -194,3 +194,19 @@ fn deleting_an_administrator_is_a_lockout_and_the_own_user_goes_last() {
     );
     assert_eq!(prune(&[]).changes.last().unwrap().change.summary().name, "al");
 }
+
+#[test]
+fn a_queue_does_not_lose_its_dead_letters_or_delays_unnoticed() {
+    let file = |letters: &str, header: &str| {
+        let configs =
+            format!("errors.deadletterqueue.topic.name: '{letters}', share.delay.header: '{header}'");
+        format!("groups: [{{name: workers, configs: {{{configs}}}}}]")
+    };
+    let resources = cluster(&file("dlq.a", "due"));
+    for (text, expected) in
+        [(file("dlq.b", "at"), (0, 0)), (file("", "at"), (1, 0)), ("groups: []".to_owned(), (1, 1))]
+    {
+        let plan = plan(&resources, &text, &[crate::SpecSection::Groups]);
+        assert_eq!((plan.changes[0].data_loss.len(), plan.warnings.len()), expected, "{text}");
+    }
+}

@@ -27,6 +27,8 @@ use chronik_schema_registry::{Registry, TOPIC as SCHEMAS_TOPIC};
 use chronik_status::RemoteNotice;
 use tokio::time::{sleep, timeout};
 
+use crate::link_schemas::syncing_link;
+
 /// The delays between attempts.
 const BACKOFF: Backoff = Backoff::from_millis(100, 30_000);
 /// Once the backoff exceeds this, a failure is no longer a race: a node on its own exits, and others log it.
@@ -263,12 +265,24 @@ impl StartupApply {
     async fn validated_plan(&self) -> Result<ApplyPlan, AttemptError> {
         // With stale metadata, a change that shortens retention could look harmless.
         self.broker.quorum().catch_up().await.map_err(unavailable)?;
-        let spec = self.with_container_topics();
+        let mut spec = self.with_container_topics();
+        let skipped = self.leave_schemas_to_link(&mut spec);
         let resources = self.cluster.read(&spec, &[]).await?;
         let options = ApplyOptions { prune: Vec::new(), operator: Operator::Node };
         let planning =
             chronik_tasks::spawn_blocking(move || chronik_apply::plan(&spec, &resources, &options));
-        validate(&self.cluster, planning.await.map_err(unavailable)?).await
+        let mut plan = planning.await.map_err(unavailable)?;
+        plan.skipped.extend(skipped);
+        validate(&self.cluster, plan).await
+    }
+
+    /// Removes the schemas from `spec` while the registry follows a link's source, and rejects changes. Returns why.
+    fn leave_schemas_to_link(&self, spec: &mut ClusterSpec) -> Option<String> {
+        let link = syncing_link(&self.broker.quorum().image())?;
+        let count =
+            spec.schemas.take().map_or(0, |all| all.len()) + std::mem::take(&mut spec.compatibility).len();
+        (count > 0)
+            .then(|| format!("the schemas and their compatibility levels follow the source of link {link}"))
     }
 
     /// Adds the topics of `container.topics` that neither exist nor are in the file.

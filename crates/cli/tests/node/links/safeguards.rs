@@ -381,3 +381,18 @@ fn a_topic_that_validates_schemas_needs_them_and_waits_for_a_new_one() {
     producer.flush(TIMEOUT).unwrap();
     assert_eq!(source.ok("consume orders --format %o,"), "0,1,2,3,");
 }
+
+#[test]
+fn a_standby_starts_although_its_file_has_a_schema_that_the_source_lacks() {
+    let (mut clusters, folder) = (Clusters::new().linked(), tempfile::tempdir().unwrap());
+    let Clusters { source, target } = &mut clusters;
+    let [config, file] = ["source.properties", "cluster.yaml"].map(|name| folder.path().join(name));
+    std::fs::write(&config, format!("schema.registry.url=http://{}", source.address(1))).unwrap();
+    std::fs::write(&file, "topics: [{name: own}]\nschemas: [{subject: new-value, schema: '\"int\"'}]")
+        .unwrap();
+    target.ok(&format!("link alter old --sync-schemas --source-config {}", config.display()));
+    super::start(target, &[&format!("--apply-file={}", file.display())]);
+    target.wait_healthy();
+    target.ok("topic describe own");
+    assert!(!target.ok("schema list").contains("new-value"));
+}
