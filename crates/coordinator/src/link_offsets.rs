@@ -69,6 +69,19 @@ impl GroupCoordinator {
         groups
     }
 
+    /// Returns the share groups that have had members, and have a state in any of these topics.
+    pub fn local_queues(&self, topics: &BTreeSet<String>) -> BTreeSet<Arc<str>> {
+        let is_wanted = |(id, _): &(TopicId, i32)| {
+            self.ctx.metadata.topic_by_id(*id).is_some_and(|topic| topics.contains(&*topic.name))
+        };
+        let local = self.groups.iter().filter(|(_, group)| {
+            group
+                .modern()
+                .is_some_and(|queue| queue.has_had_members() && queue.share_states.keys().any(is_wanted))
+        });
+        local.map(|(id, _)| id.clone()).collect()
+    }
+
     pub(crate) fn sync_offsets(&mut self, id: RequestId, request: &OffsetSyncRequest) {
         let mut writes = OffsetWrites::default();
         let result = self.begin_offset_sync(request, &mut writes);
@@ -88,7 +101,12 @@ impl GroupCoordinator {
                 committed(group, key).is_none_or(|local| local.offset < commit.source_offset)
             });
             let missing = request.commits.keys().filter(|key| committed(group, key).is_none());
+            let is_further = request.commits.iter().any(|(key, commit)| {
+                committed(group, key)
+                    .is_some_and(|local| local.offset > commit.offset.max(commit.source_offset))
+            });
             return Ok(OffsetSyncResponse {
+                is_further,
                 is_local: true,
                 has_members: !group.is_empty(),
                 skipped: ahead.count(),

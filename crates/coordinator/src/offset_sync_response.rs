@@ -11,6 +11,8 @@ pub struct OffsetSyncResponse {
     pub has_members: bool,
     /// The number of the source's offsets that stay absent or, in a local group, are ahead.
     pub skipped: usize,
+    /// Whether a local group has got further than the source's in any partition.
+    pub is_further: bool,
     /// The partitions of those that stay absent.
     pub missing: Vec<TopicPartition>,
 }

@@ -49,6 +49,9 @@ pub struct GroupSyncOutcome {
     pub has_members: bool,
     /// The number of the source's offsets that stay absent or, in a local group, are ahead.
     pub skipped: usize,
+    /// Whether a local group has got further than the source's in any partition.
+    #[serde(default)]
+    pub is_further: bool,
     /// The first partition whose offset stays absent, by topic name.
     pub first_missing: BTreeMap<String, i32>,
 }

@@ -75,6 +75,8 @@ pub(crate) struct ControllerReport {
     pub(crate) missing_offsets: BTreeMap<String, LinkNotice>,
     /// The groups that no longer follow the source although they have not moved, by id.
     pub(crate) diverged_groups: BTreeMap<String, LinkNotice>,
+    /// The groups that have been used here, and are further than at the source or have other configs, by id.
+    pub(crate) differing_groups: BTreeMap<String, LinkNotice>,
     /// By topic name.
     pub(crate) late_writes: BTreeMap<String, LateWrites>,
     /// Why a mirror was not created, or its partitions or configs do not follow the source's, by topic name.
@@ -91,20 +93,27 @@ impl ControllerReport {
         self.missing_offsets.get(topic).filter(|_| link.settings.syncs_offsets).cloned()
     }
 
-    /// Describes the first of the diverged groups, and names the others.
     pub(crate) fn diverged_notice(&self, link: &Link) -> Option<LinkNotice> {
-        let mut notice =
-            self.diverged_groups.values().next().filter(|_| link.settings.syncs_offsets)?.clone();
-        let others = Vec::from_iter(self.diverged_groups.keys().skip(1).map(|id| printable(id)));
-        if !others.is_empty() {
-            notice.what += &format!(" (also {})", names(&others, 0));
-        }
-        Some(notice)
+        first_of(&self.diverged_groups).filter(|_| link.settings.syncs_offsets)
+    }
+
+    pub(crate) fn differing_notice(&self, link: &Link) -> Option<LinkNotice> {
+        first_of(&self.differing_groups).filter(|_| link.settings.syncs_offsets)
     }
 
     pub(crate) fn sync(&self, kind: LinkSyncKind) -> Option<&LinkSyncStatus> {
         self.syncs.iter().find(|sync| sync.kind == kind)
     }
+}
+
+/// Describes the first of these groups, and names the others.
+fn first_of(groups: &BTreeMap<String, LinkNotice>) -> Option<LinkNotice> {
+    let mut notice = groups.values().next()?.clone();
+    let others = Vec::from_iter(groups.keys().skip(1).map(|id| printable(id)));
+    if !others.is_empty() {
+        notice.what += &format!(" (also {})", names(&others, 0));
+    }
+    Some(notice)
 }
 
 /// When a link's current failures began, on the controller's monotonic clock. It is never sent to another node.

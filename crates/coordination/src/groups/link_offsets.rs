@@ -175,7 +175,8 @@ impl Groups {
 }
 
 fn local_groups_of(coordinator: &GroupCoordinator, topics: &BTreeSet<String>) -> BTreeSet<String> {
-    let (mut local, mut synced_by_topic) = (BTreeSet::new(), BTreeMap::new());
+    let mut local = BTreeSet::from_iter(coordinator.local_queues(topics).iter().map(ToString::to_string));
+    let mut synced_by_topic = BTreeMap::new();
     for (id, topic, _, commit) in coordinator.committed_offsets() {
         let Some(topic) = topics.get(&**topic) else { continue };
         let synced = synced_by_topic
@@ -218,11 +219,11 @@ fn request(id: Arc<str>, group: PlannedGroup, scope: &Arc<OffsetSyncScope>) -> (
 }
 
 fn outcome(
-    OffsetSyncResponse { is_local, has_members, skipped, missing }: OffsetSyncResponse,
+    OffsetSyncResponse { is_local, has_members, skipped, is_further, missing }: OffsetSyncResponse,
 ) -> GroupSyncOutcome {
     let mut first_missing = BTreeMap::new();
     for key in missing {
         first_missing.entry(key.topic.to_string()).or_insert(key.partition);
     }
-    GroupSyncOutcome { is_local, has_members, skipped, first_missing }
+    GroupSyncOutcome { is_local, has_members, skipped, is_further, first_missing }
 }

@@ -224,6 +224,9 @@ impl ModernGroup {
             let start = self.share_states.get(&(id, partition)).map_or(UNINITIALIZED, start_offset);
             if is_local {
                 response.skipped += usize::from(start < offset);
+                // Jobs after the start offset may be complete too.
+                response.is_further |=
+                    self.share_states.get(&(id, partition)).is_some_and(|state| state.end_offset > offset);
                 response
                     .missing
                     .extend((start == UNINITIALIZED).then(|| TopicPartition::new(topic.name, partition)));

@@ -144,11 +144,12 @@ fn deletions_at_the_source_follow_within_the_scope() {
 fn a_group_that_has_or_had_members_is_not_overwritten() {
     let mut g = Linked::at(5);
     g.h.stable_group(1);
-    let local = OffsetSyncResponse { is_local: true, has_members: true, skipped: 1, missing: Vec::new() };
+    let local = OffsetSyncResponse { is_local: true, has_members: true, skipped: 1, ..Default::default() };
     assert_eq!(g.sync(source_at(9)), Ok(local.clone()));
     g.run(|h| h.pass(DAY));
     g.restart();
     assert_eq!(g.sync(source_at(9)), Ok(OffsetSyncResponse { has_members: false, ..local }));
+    assert_eq!([5, 4].map(|offset| g.sync(source_at(offset)).unwrap().is_further), [false, true]);
     assert_eq!(g.offset(), 5);
 }
 

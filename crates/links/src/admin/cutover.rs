@@ -7,7 +7,7 @@ use chronik_base::{Timestamp, TopicId, Uuid};
 use chronik_meta::{Image, Link, LinkCommand, MirrorState, MirrorTransition};
 use chronik_status::{
     CUTOVER_TIMEOUT_DEFAULT_MS, CUTOVER_TIMEOUT_MAX_MS, CutoverRequest, CutoverResponse, LinkNotice,
-    LinkSyncStatus, StateKind, count, names,
+    LinkSyncStatus, count, names,
 };
 use tokio::time::{Instant, timeout};
 
@@ -24,7 +24,7 @@ use crate::error::{LinkError, LinkErrorKind};
 use crate::report::ControllerReport;
 use crate::source::printable;
 use crate::status::{add_late_writes, cutover_response};
-use crate::sync::hidden_groups;
+use crate::sync::{UnsyncedState, hidden_groups};
 
 const TIMEOUT_MIN_MS: u64 = 1_000;
 /// The time for sealing or rolling back after a drain's deadline.
@@ -33,7 +33,7 @@ const COMPLETION_MS: u64 = 10_000;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a repeated cutover waits for the source, which may be lost.
 const LATE_WRITES_TIMEOUT: Duration = Duration::from_secs(5);
-const CHECK_OFFSETS: &str = "before such a group starts, check its offsets with `chronik group describe`, and set them with `chronik group reset-offsets`";
+const CHECK_OFFSETS: &str = "before such a group starts, check its offsets and configs with `chronik group describe`, and set them with `chronik group reset-offsets` and `alter`";
 
 pub(crate) async fn promote(
     controller: &LinkController,
@@ -49,9 +49,10 @@ pub(crate) async fn promote(
     let mut topics = find_topics(&image, link, &request.topics)?;
     let ids: Vec<TopicId> = topics.iter().map(|(topic, _)| topic.id).collect();
     topics.retain(|(_, linked)| linked.state == MirrorState::Mirroring);
-    let mut diverged = None;
+    let mut diverged = Vec::new();
     if !topics.is_empty() {
-        diverged = latest_report(controller, link).await.diverged_notice(link);
+        let report = latest_report(controller, link).await;
+        diverged.extend(report.diverged_notice(link).into_iter().chain(report.differing_notice(link)));
         check_running(link, &topics)?;
         let (groups, mirrors) = tokio::join!(
             timeout(limit(), check_groups(context, link, &topics, allows_active_groups)),
@@ -88,8 +89,13 @@ pub(crate) async fn promote(
         })
         .await?;
     }
-    let mut response = wait(context, name, &ids, timeout_ms + COMPLETION_MS).await?;
-    response.notices.extend(diverged.map(|notice| LinkNotice::new(notice.what, CHECK_OFFSETS)));
+    let (response, left_behind) = tokio::join!(
+        wait(context, name, &ids, timeout_ms + COMPLETION_MS),
+        unsynced_state(context, link, &topics)
+    );
+    let mut response = response?;
+    response.notices.extend(diverged.into_iter().map(|notice| LinkNotice::new(notice.what, CHECK_OFFSETS)));
+    response.notices.extend(left_behind.notices);
     if topics.len() < ids.len() {
         report_late_writes(context, link, &ids, latest_report(controller, link).await, &mut response).await;
     }
@@ -117,8 +123,9 @@ pub(crate) async fn failover(
         Ok(change_to(MirrorState::Sealing { is_failover: true }, due.collect()))
     })
     .await?;
-    let mut response = wait(context, name, &ids, timeout_ms).await?;
-    let report = latest_report(controller, link).await;
+    let (response, left_behind) =
+        tokio::join!(wait(context, name, &ids, timeout_ms), unsynced_state(context, link, &topics));
+    let (mut response, report) = (response?, latest_report(controller, link).await);
     let unmirrored = unmirrored_notice(&image, link, &request.topics, &report.topic_errors);
     if topics.len() < ids.len() {
         report_late_writes(context, link, &ids, report, &mut response).await;
@@ -126,29 +133,18 @@ pub(crate) async fn failover(
     let stops = topics.iter().filter_map(|mirror| first_stop(name, *mirror));
     response.notices.extend(stops.chain(unmirrored).map(|notice| LinkNotice::new(notice.what, "")));
     response.notices.extend(unsynced);
-    response.notices.extend((!topics.is_empty()).then(|| left_behind(link)));
+    let unknown = left_behind.unknown_notice();
+    response.notices.extend(left_behind.notices.into_iter().chain(unknown));
     Ok(response)
 }
 
-/// Names the kinds of state that the link has not synced. Whether a lost source had any is unknown.
-fn left_behind(link: &Link) -> LinkNotice {
-    let settings = &link.settings;
-    let is_synced = |kind: &StateKind| match kind {
-        StateKind::Topics => true,
-        StateKind::CommittedOffsets | StateKind::GroupConfigs | StateKind::QueueState => {
-            settings.syncs_offsets
-        }
-        StateKind::Schemas => settings.syncs_schemas,
-        StateKind::Acls => settings.syncs_acls,
-        StateKind::Quotas => settings.syncs_quotas,
-        StateKind::Users | StateKind::UserGroups | StateKind::Links => false,
-    };
-    let kinds =
-        Vec::from_iter(StateKind::ALL.into_iter().filter(|kind| !is_synced(kind)).map(StateKind::name));
-    LinkNotice::new(
-        format!("the link has not copied the source's {}", kinds.join(", ")),
-        "create those that the clients need; see docs/reference/carried-state.md",
-    )
+/// Finds what stays at the source, unless the request only repeats a cutover.
+async fn unsynced_state(context: &LinkContext, link: &Link, topics: &[MirrorTopic<'_>]) -> UnsyncedState {
+    if topics.is_empty() {
+        UnsyncedState::default()
+    } else {
+        Box::pin(UnsyncedState::find(context, link)).await
+    }
 }
 
 /// Names the groups that continue from offsets of their own. It needs neither the source nor the controller.
@@ -173,7 +169,7 @@ async fn unsynced_groups(
         }
     };
     groups.retain(|id| link.settings.groups.matches(id));
-    groups.extend(report.diverged_groups.into_keys());
+    groups.extend(report.diverged_groups.into_keys().chain(report.differing_groups.into_keys()));
     let groups = Vec::from_iter(groups.iter().map(|id| printable(id)));
     let subject = count(groups.len() as u64, "group was", "groups were");
     let what =

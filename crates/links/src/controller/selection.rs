@@ -26,7 +26,9 @@ pub(crate) fn select_new<'a>(
         let is_kafkas =
             is_internal(name) || is_reserved(name) || topic.as_ref().is_ok_and(|topic| topic.is_internal);
         let is_synced = name == SCHEMAS_TOPIC && link.settings.syncs_schemas;
-        if is_own || is_kafkas || is_synced || !link.settings.topics.matches(name) {
+        // The records of any mirror may need the schemas.
+        let is_wanted = link.settings.topics.matches(name) || name == SCHEMAS_TOPIC;
+        if is_own || is_kafkas || is_synced || !is_wanted {
             continue;
         }
         match obstacle(image, link, audit_topic, name) {
@@ -68,7 +70,7 @@ fn obstacle(
     let is_explicit = |pattern: &String| pattern.starts_with('_') && glob_matches(pattern, name);
     let looks_internal = INTERNAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
     Some(if name == SCHEMAS_TOPIC {
-        ("it belongs to the schema registry", "copy the schemas with --sync-schemas".to_owned())
+        ("it belongs to the schema registry", "copy the schemas with --sync-schemas, or records that name one by id are read with this cluster's schema of that id".to_owned())
     } else if audit_topic == Some(name) {
         ("it is this cluster's audit.topic", String::new())
     } else if looks_internal && !link.settings.topics.include.iter().any(is_explicit) {
@@ -153,7 +155,8 @@ mod tests {
         assert_eq!(notices[3], "topic t is not mirrored, because it already exists in this cluster");
         let (selected, notices) = select(&linked_image(), &["__c*", ".*"], &names);
         assert_eq!(selected, "__canary");
-        assert_eq!(notices, ["no topic at the source matches .*"]);
+        let schemas = "topic _schemas is not mirrored, because it belongs to the schema registry";
+        assert_eq!(notices, [schemas, "no topic at the source matches .*"]);
     }
 
     #[test]

@@ -249,6 +249,7 @@ impl LinkSyncer {
         {
             let mut findings = self.findings.lock();
             (findings.missing_offsets, findings.diverged_groups) = (missing, offsets.diverged.clone());
+            findings.differing_groups = offsets.differing.clone();
         }
         *self.progress.lock() = offsets.progress.clone();
         LinkSyncStatus { error: status.error.or(failures.into_iter().next()), ..status }

@@ -82,7 +82,10 @@ fn losses(link: &str, topics: &[CutoverTopic]) -> Vec<LinkNotice> {
             missing,
             format!("if the source responds within 24 hours, `chronik link status {link}` counts them"),
         ),
-        LinkNotice::new("groups continue from their last synced offsets, and may repeat records", ""),
+        LinkNotice::new(
+            "groups continue from their last synced offsets, and may repeat records",
+            "a group that has started since the last sync has none: set them with `chronik group reset-offsets`, or it may skip records",
+        ),
     ];
     let has_aborted =
         |one: &CutoverPartition| !one.aborted_transactions.is_empty() || one.aborted_transactions_omitted > 0;

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_meta::{Image, Link};
 use chronik_status::{
-    ActiveSourceGroup, LinkDescription, LinkNotice, LinkStatus, LinkSyncKind, LinkSyncStatus, names,
+    ActiveSourceGroup, LinkDescription, LinkNotice, LinkStatus, LinkSyncKind, LinkSyncStatus, StateKind,
+    names,
 };
 
 use super::lag::total_lag;
@@ -13,6 +14,7 @@ use crate::blockers::{groups_notice, hidden_groups_notice, paused_notice, unmirr
 use crate::context::MirrorTopic;
 use crate::controller::watched_since;
 use crate::report::GROUP_SYNCS;
+use crate::sync::sync_of;
 
 const GROUPS_MAX: usize = 1_000;
 /// How long a sync may be overdue before its result no longer counts.
@@ -147,12 +149,9 @@ fn link_blockers(view: &LinkView<'_>) -> Vec<LinkNotice> {
         return vec![notice];
     }
     let settings = &view.link.settings;
-    let needed = [
-        (true, LinkSyncKind::Clients, "the source's clients are unknown"),
-        (settings.syncs_offsets, LinkSyncKind::Offsets, "committed offsets are not synced"),
-        (settings.syncs_acls, LinkSyncKind::Acls, "ACLs are not synced"),
-        (settings.syncs_schemas, LinkSyncKind::Schemas, "schemas are not synced"),
-    ];
+    let carrying = StateKind::ALL.into_iter().filter_map(|kind| sync_of(settings, kind));
+    let mut needed = Vec::from_iter([LinkSyncKind::Clients].into_iter().chain(carrying));
+    needed.dedup();
     let (mut blockers, sync_now) = (Vec::new(), format!("run `chronik link sync {}`", view.link.name));
     // A failed sync blocks only the topics that it concerns.
     if view.controller.sync(LinkSyncKind::Topics).is_none() {
@@ -162,7 +161,15 @@ fn link_blockers(view: &LinkView<'_>) -> Vec<LinkNotice> {
     if view.controller.hides_groups && !settings.syncs_offsets {
         blockers.push(hidden_groups_notice());
     }
-    for (_, kind, what) in needed.into_iter().filter(|(is_needed, ..)| *is_needed) {
+    for kind in needed {
+        let what = match kind {
+            LinkSyncKind::Clients => "the source's clients are unknown",
+            LinkSyncKind::Offsets => "committed offsets are not synced",
+            LinkSyncKind::Acls => "ACLs are not synced",
+            LinkSyncKind::Schemas => "schemas are not synced",
+            // Topics are checked one by one, and clients work without their quotas.
+            LinkSyncKind::Topics | LinkSyncKind::Quotas => continue,
+        };
         let age_max_ms = match GROUP_SYNCS.contains(&kind) {
             true => GROUPS_AGE_MAX_MS,
             false => settings.sync_interval_ms + OVERDUE_MS,

@@ -122,7 +122,7 @@ fn covered_topic<'a>(acl: &Acl, topics: &BTreeSet<&'a str>) -> Option<&'a str> {
     first.copied().filter(|name| name.starts_with(prefix))
 }
 
-fn validated(binding: AclBinding, status: &mut LinkSyncStatus) -> Option<Acl> {
+pub(super) fn validated(binding: AclBinding, status: &mut LinkSyncStatus) -> Option<Acl> {
     let resource = binding.resource();
     let AclBinding { permission, principal, operation, kind, pattern, host } = binding;
     let fits = pattern.name().len() + principal.len() + host.len() <= ACL_TEXT_BYTES_MAX;

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_meta::{ConfigResourceKind, Configs, Link};
+use chronik_client::DEAD_LETTER_TOPIC;
+use chronik_meta::{ConfigResourceKind, Configs, Image, Link};
 use chronik_status::{LinkNotice, LinkSyncStatus, names};
 
 use crate::context::LinkContext;
@@ -53,4 +54,40 @@ pub(super) async fn sync_configs(
     let what = format!("link {} synced {}", link.name, changes.join(", "));
     context.broker.audit(Operation::AlterConfigs, ResourceKind::Group, id, what);
     Ok(())
+}
+
+/// Names the source's overrides that a group lacks, because it has been used here and no longer follows.
+pub(super) fn unsynced_notice(image: &Image, id: &str, wanted: &Configs) -> Option<LinkNotice> {
+    let current = image.resource_configs(ConfigResourceKind::Group, id);
+    let differing = wanted.iter().filter(|(name, value)| {
+        current.and_then(|current| current.get(*name)) != Some(&chronik_config::kept(name, value))
+    });
+    let differing = Vec::from_iter(differing.map(|(name, value)| printable(&format!("{name}={value}"))));
+    (!differing.is_empty()).then(|| {
+        let (id, configs) = (printable(id), names(&differing, 0));
+        LinkNotice::new(
+            format!("group {id} has been used in this cluster, so it lacks the source's {configs}"),
+            "set them with `chronik group alter`",
+        )
+    })
+}
+
+/// Names the dead-letter topics of the link's groups that this cluster lacks.
+pub(super) fn dead_letters_notice(image: &Image, link: &Link) -> Option<LinkNotice> {
+    let groups = image.configured_resources(ConfigResourceKind::Group);
+    let missing = groups.filter(|(id, _)| link.settings.groups.matches(id)).filter_map(|(id, configs)| {
+        let topic =
+            configs.get(DEAD_LETTER_TOPIC).filter(|name| !name.is_empty() && image.topic(name).is_none())?;
+        Some(format!("{} of group {}", printable(topic), printable(id)))
+    });
+    let missing = Vec::from_iter(missing);
+    (!missing.is_empty()).then(|| {
+        LinkNotice::new(
+            format!(
+                "dead letters stay at the source, because their topic is not mirrored ({})",
+                names(&missing, 0)
+            ),
+            "add it to the link's --topics; or create it here, so that jobs that fail here are not dropped",
+        )
+    })
 }

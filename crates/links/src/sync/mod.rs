@@ -4,6 +4,7 @@
 mod access;
 mod acl_plan;
 mod group_configs;
+mod left_behind;
 mod limits;
 mod offset_plan;
 mod offsets;
@@ -14,6 +15,7 @@ mod retry;
 mod visibility;
 
 pub(crate) use access::{sync_acls, sync_quotas};
+pub(crate) use left_behind::{UnsyncedState, sync_of};
 pub(crate) use offsets::OffsetSync;
 pub(crate) use preview::dry_run;
 pub(crate) use progress::{COMMIT_QUIET_MS, GroupProgress};

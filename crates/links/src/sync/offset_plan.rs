@@ -18,6 +18,9 @@ const BATCH_BYTES: usize = 1 << 20;
 /// The size of a group or an offset in a call, without its text.
 const ENTRY_BYTES: usize = 100;
 
+const RESUME_SYNC: &str = "to resume the sync, delete it here with `chronik group delete`, unless it also reads promoted or \
+    local topics, whose offsets that would delete too";
+
 /// The local log start and high watermark of each partition.
 pub(crate) type OffsetBounds = BTreeMap<TopicPartition, RangeInclusive<i64>>;
 
@@ -205,7 +208,7 @@ pub(super) fn local_notice(
         ));
     }
     let (cause, action) = match (is_active_at_source, outcome.skipped) {
-        (true, _) => ("it is active", "to make it follow again, delete it here with `chronik group delete`"),
+        (true, _) => ("it is active", RESUME_SYNC),
         // The blocker for a missing offset says what happens instead.
         (false, _) if !outcome.first_missing.is_empty() => return None,
         (false, 1..) => {
@@ -233,9 +236,20 @@ pub(super) fn diverged_notice(
                 printable(id),
                 if is_behind { "got further" } else { "is active" }
             ),
-            "to resume the sync, delete it here with `chronik group delete`; to keep its offsets, add it to the link's \
-             --exclude-groups",
+            format!("{RESUME_SYNC}; to keep its offsets, add it to the link's --exclude-groups"),
         )
+    })
+}
+
+/// Describes a stopped group that would skip records if it was only tested here. One that has moved looks the same, so this
+/// fails no status.
+pub(super) fn further_notice(id: &str, outcome: &GroupSyncOutcome) -> Option<LinkNotice> {
+    (outcome.is_further && !outcome.has_members).then(|| {
+        let what = format!(
+            "group {} has been used in this cluster, and got further than at the source",
+            printable(id)
+        );
+        LinkNotice::new(what, format!("if that was a test, it will skip records: {RESUME_SYNC}"))
     })
 }
 

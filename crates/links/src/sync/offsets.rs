@@ -9,10 +9,10 @@ use chronik_meta::{Configs, Link};
 use chronik_status::{LinkNotice, LinkSyncKind, LinkSyncStatus};
 use tokio::time::{Instant, sleep};
 
-use super::group_configs::{source_configs, sync_configs};
+use super::group_configs::{dead_letters_notice, source_configs, sync_configs, unsynced_notice};
 use super::offset_plan::{
-    OffsetBounds, OffsetPlanner, SelectedGroups, diverged_notice, following_notice, local_notice,
-    missing_notice, remedy,
+    OffsetBounds, OffsetPlanner, SelectedGroups, diverged_notice, following_notice, further_notice,
+    local_notice, missing_notice, remedy,
 };
 use super::progress::GroupProgress;
 use super::retry::{LinkSyncCause, LinkSyncRetry, RETRY_PAUSE};
@@ -33,6 +33,8 @@ pub(crate) struct OffsetSync {
     pub(crate) progress: GroupProgress,
     /// The groups that no longer follow the source although they have not moved, by id. They outlast its failure.
     pub(crate) diverged: BTreeMap<String, LinkNotice>,
+    /// How the groups that have been used here differ from the source's otherwise, by id.
+    pub(crate) differing: BTreeMap<String, LinkNotice>,
 }
 
 /// One run of an [`OffsetSync`].
@@ -114,6 +116,7 @@ impl OffsetRound<'_> {
         sync.last.retain(|id, _| groups.contains(id));
         if self.status.error.is_none() {
             sync.diverged.retain(|id, _| groups.contains(id));
+            sync.differing.retain(|id, _| groups.contains(id));
         }
         if groups == SelectedGroups::default() {
             return Ok(());
@@ -132,12 +135,30 @@ impl OffsetRound<'_> {
         for batch in planner.batches(planned) {
             self.deliver(batch, &mut retry).await;
         }
+        self.compare_local(sync, &configs);
         self.follow_configs(configs, &groups.queues).await;
+        if let Some(notice) = dead_letters_notice(&self.context.metadata.image(), self.link) {
+            self.status.note(notice);
+        }
         sync.diverged.retain(|id, _| !self.following.contains(id));
         if !is_final && !self.local.is_empty() {
             self.report_local(sync).await;
         }
         Ok(())
+    }
+
+    /// Notes the groups that are further here than at the source, or have other configs.
+    fn compare_local(&mut self, sync: &mut OffsetSync, configs: &ByName<Configs>) {
+        let image = self.context.metadata.image();
+        sync.differing.retain(|id, _| !self.following.contains(id) && !self.local.contains_key(id));
+        for (id, outcome) in &self.local {
+            let wanted = configs.get(id).and_then(|wanted| wanted.as_ref().ok());
+            if let Some(notice) = further_notice(id, outcome).or_else(|| unsynced_notice(&image, id, wanted?))
+            {
+                self.status.note(notice.clone());
+                sync.differing.insert(id.clone(), notice);
+            }
+        }
     }
 
     /// Only the configs of a share group decide which records it gets and when, so only their failure is an error.

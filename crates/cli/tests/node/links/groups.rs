@@ -1,6 +1,9 @@
-//! Queues and group configs follow the source, and a group that has stopped following is reported.
+//! Queues and group configs follow the source, and a group that has stopped following is reported, as is all that
+//! stays behind.
 
-use super::{Clusters, assert_contains, commit, committed};
+use chronik_status::CutoverResponse;
+
+use super::{Clusters, assert_contains, commit, committed, json};
 use crate::fleet::wait_until;
 
 #[test]
@@ -53,5 +56,75 @@ fn a_group_that_was_tried_on_the_standby_is_reported_until_it_follows_again() {
     commit(target, "billing", 1);
     source.nodes.clear();
     let output = target.ok("link failover old --topics * --execute");
-    assert_contains(&output, "used in this cluster, and did not follow the source (billing");
+    assert_contains(&output, "used in this cluster, and did not follow the source (billing, workers)");
+}
+
+#[test]
+fn a_cutover_names_what_only_the_source_has() {
+    for command in ["promote old --topics *", "failover old --topics * --execute"] {
+        let (clusters, folder) = (Clusters::new(), tempfile::tempdir().unwrap());
+        let (source, target, password) = (&clusters.source, &clusters.target, folder.path().join("password"));
+        std::fs::write(&password, "a-long-enough-secret").unwrap();
+        for (fleet, user) in [(source, "alice"), (source, "bob"), (target, "bob")] {
+            fleet.ok(&format!("user create {user} --password-file {}", password.display()));
+        }
+        source.ok("quota set --for-user alice producer_byte_rate=1MiB");
+        source.ok("group reset-offsets workers --share --topic orders --to-offset 0 --execute");
+        commit(source, "billing", 1);
+        target.ok(&format!("link create old --from {} --topics * --sync-offsets=false", source.address(1)));
+        clusters.wait_mirrored("orders");
+        let response: CutoverResponse = json(target, &format!("link {command}"));
+        let left = response.notices.iter().filter_map(|notice| notice.what.strip_prefix("the link leaves "));
+        let left = Vec::from_iter(left);
+        let named =
+            ["committed offsets behind: billing", "queue state behind: workers", "users behind: alice"];
+        assert_eq!(left[..3], named);
+        assert!(
+            left[3].starts_with("quotas behind") && left[3].contains("alice") && left.len() == 4,
+            "{left:?}"
+        );
+    }
+}
+
+#[test]
+fn a_cutover_names_tested_and_excluded_groups_dead_letters_and_schemas() {
+    for command in ["promote old --topics *", "failover old --topics * --execute"] {
+        let (clusters, folder) = (Clusters::new(), tempfile::tempdir().unwrap());
+        let (source, target, schema) = (&clusters.source, &clusters.target, folder.path().join("n.avsc"));
+        std::fs::write(&schema, "\"int\"").unwrap();
+        source.ok(&format!("schema register orders-value {}", schema.display()));
+        for (group, offset) in [("tested", 0), ("idle", 3), ("excluded", 0)] {
+            source.ok(&format!(
+                "group reset-offsets {group} --share --topic orders --to-offset {offset} --execute"
+            ));
+        }
+        source.ok("topic create dlq.orders --config errors.deadletterqueue.group.enable=true");
+        source.ok("group alter tested --set errors.deadletterqueue.topic.name=dlq.orders");
+        target.ok(&format!(
+            "link create old --from {} --topics orders --exclude-groups excluded",
+            source.address(1)
+        ));
+        clusters.wait_mirrored("orders");
+        target.ok("link sync old");
+        assert_eq!(target.ok("consume orders --share-group tested"), "a\nb\nc\n");
+        assert_eq!(target.ok("consume orders --share-group idle"), "");
+        source.ok("group alter idle --set share.delay.header=due");
+        target.ok("link sync old");
+
+        let status = target.ok("link status old");
+        for part in
+            ["tested has been used in this cluster, and got further", "source's share.delay.header=due"]
+        {
+            assert_contains(&status, part);
+        }
+        assert_contains(&status, "dlq.orders of group tested");
+        assert_contains(&status, "--sync-schemas");
+        let response: CutoverResponse = json(target, &format!("link {command}"));
+        let notices = Vec::from_iter(response.notices.iter().map(|notice| &*notice.what));
+        let used = notices.iter().find(|what| what.contains("used in this cluster")).unwrap();
+        assert!(used.contains("idle") && used.contains("tested"), "{used}");
+        for part in ["queue state behind: excluded", "schemas behind", "dlq.orders of group tested"] {
+            assert_contains(&notices.join("\n"), part);
+        }
+    }
 }
