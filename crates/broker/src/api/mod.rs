@@ -196,7 +196,7 @@ macro_rules! serve {
 serve! {
     Produce 3..=13, p00_produce(connection), each, unrecorded;
     Fetch 4..=18, p01_fetch(fetches, quotas), each, unrecorded;
-    ListOffsets 1..=11, p02_list_offsets(replicas), each, unrecorded;
+    ListOffsets 1..=11, p02_list_offsets(replicas, cluster), each, unrecorded;
     Metadata 0..=13, p03_metadata(cluster, administration, groups, transactions, quotas), each, unrecorded;
     OffsetCommit 2..=10, p08_offset_commit(replicas, groups), each, recorded(metadata);
     OffsetFetch 1..=10, p09_offset_fetch(replicas, groups), each, unrecorded;

@@ -15,6 +15,8 @@
 //! - A duplicate partition gets `INVALID_REQUEST` and is listed once, as in Kafka.
 //! - Only the leader responds. Until a new leader knows its followers' positions, "latest" and timestamps beyond its
 //!   high watermark get `OFFSET_NOT_AVAILABLE`, or `LEADER_NOT_AVAILABLE` below version 5 (KIP-207).
+//! - A leader that may have been replaced confirms its leadership before it reports the end, and otherwise responds with
+//!   `NOT_LEADER_OR_FOLLOWER`. Kafka Streams would restore its state only up to an outdated end.
 //! - Lookups by timestamp in tiered partitions get `REQUEST_TIMED_OUT` after `timeout_ms` (KIP-1075), or 30 s.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +39,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::call::Call;
+use crate::cluster::Cluster;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
 
@@ -65,6 +68,11 @@ fn is_by_time(timestamp: i64) -> bool {
     timestamp >= 0 || timestamp == MAX_TIMESTAMP
 }
 
+/// Returns whether the result depends on the end of the log.
+fn needs_end(timestamp: i64) -> bool {
+    timestamp == LATEST || is_by_time(timestamp)
+}
+
 /// How long fsyncs, here and on followers, may delay the response. After that, the current offset is returned.
 const FLUSH_WAIT: Duration = Duration::from_secs(2);
 
@@ -76,14 +84,21 @@ const REMOTE_LOOKUPS_MAX: usize = 64;
 
 type TimeLookups = BTreeMap<PartitionKey, Result<Option<TimestampAndOffset>, ErrorCode>>;
 
-/// What a response needs from the disk and the object store.
+/// What a response needs from the disk, the object store and the quorum.
 #[derive(Default)]
 struct OffsetLookups {
     epochs: RemoteEpochs,
     by_time: TimeLookups,
+    /// The partitions whose leadership is not confirmed.
+    replaced: BTreeSet<PartitionKey>,
 }
 
-pub(crate) fn handle(call: &Call<'_>, request: ListOffsetsRequest, replicas: &Arc<Replicas>) -> Outcome {
+pub(crate) fn handle(
+    call: &Call<'_>,
+    request: ListOffsetsRequest,
+    replicas: &Arc<Replicas>,
+    cluster: &Arc<Cluster>,
+) -> Outcome {
     let replicas = replicas.clone();
     let version = call.version;
     let hidden = hidden(call.requester, &request);
@@ -93,15 +108,29 @@ pub(crate) fn handle(call: &Call<'_>, request: ListOffsetsRequest, replicas: &Ar
         .iter()
         .flat_map(|topic| &topic.partitions)
         .any(|requested| is_by_time(requested.timestamp));
-    let unflushed = unflushed(&replicas, &request);
+    let ends = requested_ends(&replicas, &request);
+    let unflushed = ends.iter().filter(|partition| partition.has_unflushed());
+    let unflushed = Vec::from_iter(
+        unflushed.map(|partition| (partition.clone(), partition.local_log().written_offset())),
+    );
+    let doubtful = ends.iter().filter(|partition| cluster.doubts_leadership(partition));
+    let doubtful = Vec::from_iter(doubtful.map(|partition| (partition.key(), partition.leader_epoch())));
     let remote = remote_starts(&replicas, &request, version, &hidden);
-    if !by_time && unflushed.is_empty() && remote.is_empty() {
+    if !by_time && unflushed.is_empty() && doubtful.is_empty() && remote.is_empty() {
         return call.ready(&build_response(&replicas, &request, version, &hidden, &OffsetLookups::default()));
     }
+    let (requester, cluster) = (call.requester.later(), cluster.clone());
     call.spawn(async move {
+        let led = cluster.still_led(&doubtful).await;
+        let replaced =
+            BTreeSet::from_iter(doubtful.iter().filter(|one| !led.contains(one)).map(|(key, _)| *key));
+        if !replaced.is_empty() && cluster.is_isolated() {
+            requester.now().connection().note_stale_leadership();
+        }
         replicas.storage().wait_until_flushed(&unflushed, FLUSH_WAIT).await;
         let epochs = replicas.reader().remote_epochs(remote).await;
-        let lookups = OffsetLookups { epochs, by_time: look_up_times(&replicas, &request, &hidden).await };
+        let by_time = look_up_times(&replicas, &request, &hidden).await;
+        let lookups = OffsetLookups { epochs, by_time, replaced };
         let work = move || build_response(&replicas, &request, version, &hidden, &lookups);
         chronik_tasks::spawn_blocking(work).await.unwrap_or_default()
     })
@@ -189,22 +218,15 @@ fn remote_starts(
     found
 }
 
-/// Returns the partitions with acknowledged records that are not readable yet, each with the offset to wait for.
-fn unflushed(replicas: &Replicas, request: &ListOffsetsRequest) -> Vec<(Arc<Partition>, i64)> {
-    let mut waiting = Vec::new();
+/// Returns the led partitions whose end the request needs.
+fn requested_ends(replicas: &Replicas, request: &ListOffsetsRequest) -> Vec<Arc<Partition>> {
+    let mut ends = Vec::new();
     for topic in &request.topics {
         let Some(found) = replicas.topics().by_name(&topic.name) else { continue };
-        let at_end = |requested: &&ListOffsetsPartition| {
-            requested.timestamp == LATEST || is_by_time(requested.timestamp)
-        };
-        let partitions = topic.partitions.iter().filter(at_end);
-        for partition in partitions.filter_map(|requested| found.led(requested.partition_index).ok()) {
-            if partition.has_unflushed() {
-                waiting.push((partition.clone(), partition.local_log().written_offset()));
-            }
-        }
+        let partitions = topic.partitions.iter().filter(|requested| needs_end(requested.timestamp));
+        ends.extend(partitions.filter_map(|requested| found.led(requested.partition_index).ok()).cloned());
     }
-    waiting
+    ends
 }
 
 /// Handles another node's [`GET_END_OFFSETS`](chronik_context::node_calls::GET_END_OFFSETS) call.
@@ -292,6 +314,9 @@ fn look_up(
     let error = partition.check_leader_epoch(requested.current_leader_epoch);
     if !error.is_ok() {
         return Err(error);
+    }
+    if needs_end(requested.timestamp) && lookups.replaced.contains(&partition.key()) {
+        return Err(ErrorCode::NotLeaderOrFollower);
     }
     let latest = partition.latest();
     let end = if read_committed { partition.last_stable_offset() } else { partition.high_watermark() };

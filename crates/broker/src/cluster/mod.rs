@@ -14,6 +14,7 @@ use chronik_base::NodeId;
 use chronik_context::{INTERNAL_LISTENER, Metadata, Node};
 use chronik_log::PartitionKey;
 use chronik_meta::{Broker as RegisteredBroker, Endpoint, Image, TopicChange};
+use chronik_partitions::Partition;
 use chronik_peer::{NodeRegistration, Peers};
 use chronik_protocol::Str;
 use chronik_security::access::{ClientListener, ConnectionContext, endpoint_by, is_reached_by};
@@ -173,6 +174,13 @@ impl Cluster {
     /// itself the leader, but rejected the client's request because it may have been replaced.
     pub(crate) fn sends_away(&self, connection: &ConnectionContext) -> bool {
         connection.met_stale_leadership() && self.is_isolated()
+    }
+
+    /// Returns whether another node may lead the partition by now. A follower that has left may follow it. Without a
+    /// metadata leader, no partition gets a new leader.
+    pub(crate) fn doubts_leadership(&self, partition: &Partition) -> bool {
+        self.is_isolated()
+            || (partition.is_stalled(self.now_ms()) && self.metadata.quorum().leader().is_some())
     }
 
     /// Returns the partitions that this node still leads in the given epochs. Fetches the latest metadata first if

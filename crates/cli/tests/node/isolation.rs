@@ -3,12 +3,13 @@
 use std::time::{Duration, Instant};
 
 use chronik_base::{ErrorCode, Uuid};
-use chronik_client::{Client, ClientOptions, To};
+use chronik_client::{Client, ClientOptions, EARLIEST, LATEST, To};
 use chronik_node_launcher::Signal;
 use chronik_protocol::Str;
 use chronik_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use chronik_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use chronik_protocol::messages::heartbeat::HeartbeatRequest;
+use chronik_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use chronik_protocol::messages::metadata::MetadataResponse;
 use chronik_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -203,7 +204,7 @@ async fn fetch(client: &Client, node: i32, partition: i32, fetch_offset: i64) ->
 }
 
 #[tokio::test]
-async fn an_isolated_leader_causes_no_offset_reset() {
+async fn an_isolated_leader_causes_no_offset_reset_and_reports_no_end() {
     let directory = TempDir::new().unwrap();
     let nodes = three_nodes_with(&directory, |_| Vec::new());
     wait_for_status(&nodes[0], "three healthy nodes", crate::cluster::is_healthy);
@@ -233,5 +234,17 @@ async fn an_isolated_leader_causes_no_offset_reset() {
     // Both before and after the node detects that it is isolated.
     for _ in 0..3 {
         assert_eq!(fetch(&client, leader, 0, BEYOND_END).await, ErrorCode::NotLeaderOrFollower);
+    }
+    // Kafka Streams would take its state up to an outdated end for complete.
+    for (timestamp, expected) in [
+        (LATEST, ErrorCode::NotLeaderOrFollower),
+        (0, ErrorCode::NotLeaderOrFollower),
+        (EARLIEST, ErrorCode::None),
+    ] {
+        let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
+        let topics = vec![ListOffsetsTopic { name: Str::from("orders"), partitions }];
+        let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+        let response = client.send(To::Broker(leader), &request).await.unwrap();
+        assert_eq!(response.topics[0].partitions[0].error_code, expected.code(), "{timestamp}");
     }
 }

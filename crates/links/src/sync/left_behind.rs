@@ -43,7 +43,7 @@ pub(crate) struct UnsyncedState {
 }
 
 impl UnsyncedState {
-    /// Asks the source, unless the link is paused.
+    /// Queries the source, unless the link is paused.
     pub(crate) async fn find(context: &LinkContext, link: &Link) -> Self {
         let (image, mut state) = (context.metadata.image(), Self::default());
         let source = context.sources.of(link).ok().filter(|_| !link.settings.paused);
