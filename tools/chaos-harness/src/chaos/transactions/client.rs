@@ -70,11 +70,20 @@ impl Client {
     /// Commits, or aborts if the library requires it.
     pub fn commit(self) -> Result<Ended> {
         self.flush(TRY);
-        match self.repeat(TIMEOUT, || self.0.commit_transaction(TRY)) {
+        match self.repeat(TIMEOUT, || self.0.commit_transaction(TRY).map_err(|error| self.cause_of(error))) {
             Ok(()) => Ok(Ended { is_committed: true, client: Some(self) }),
             Err(error) if requires_abort(&error) => self.abort(),
             Err(error) => Err(error).context("committing"),
         }
+    }
+
+    /// Replaces the timeout of a flush with the transaction's abortable error, if it has one. The Rust wrapper flushes
+    /// before it commits, but after such an error, a record that awaits a retry is neither sent nor failed.
+    fn cause_of(&self, error: KafkaError) -> KafkaError {
+        // Within a transaction, this call only reports the state.
+        let probe = matches!(error, KafkaError::Flush(_)).then(|| self.0.begin_transaction());
+        let cause = probe.and_then(Result::err).filter(requires_abort);
+        cause.inspect(|cause| eprintln!("chaos:            a flush does not end: {cause}")).unwrap_or(error)
     }
 
     /// Attempts a commit with a timeout that may be too short. Returns whether it succeeded.
@@ -124,4 +133,39 @@ fn is_retriable(error: &KafkaError) -> bool {
 
 fn requires_abort(error: &KafkaError) -> bool {
     matches!(error, KafkaError::Transaction(error) if error.txn_requires_abort())
+}
+
+#[cfg(test)]
+mod tests {
+    use rdkafka::mocking::{MockCluster, MockCoordinator};
+    use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
+
+    use super::*;
+
+    #[test]
+    fn a_record_that_awaits_a_retry_after_an_abortable_error_does_not_stall_the_commit() {
+        let cluster = MockCluster::new(2).unwrap();
+        cluster.create_topic("t", 2, 1).unwrap();
+        (0..2).for_each(|partition| cluster.partition_leader("t", partition, Some(partition + 1)).unwrap());
+        cluster.coordinator(MockCoordinator::Transaction("id".to_owned()), 1).unwrap();
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", cluster.bootstrap_servers());
+        let client = Client::start(&config, "id").unwrap();
+        client.begin().unwrap();
+        let send = |partition| client.send(("t", partition), "key", "value").unwrap();
+        (0..2).for_each(send);
+        client.flush(TIMEOUT);
+
+        // The retriable error arrives after the abortable one.
+        cluster.broker_round_trip_time(2, Duration::from_secs(2)).unwrap();
+        let errors = [
+            RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION,
+            RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_TXN_STATE,
+        ];
+        cluster.request_errors(RDKafkaApiKey::Produce, &errors);
+        send(1);
+        client.flush(Duration::from_millis(500));
+        send(0);
+        assert!(!client.commit().unwrap().is_committed);
+    }
 }
