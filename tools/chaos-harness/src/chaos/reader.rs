@@ -16,6 +16,9 @@ use std::time::{Duration, Instant};
 /// The groups, each with its `group.protocol`.
 pub const GROUPS: [(&str, &str); 2] = [("chaos-readers", "classic"), ("chaos-consumer-protocol", "consumer")];
 const MEMBERS: usize = 2;
+/// Longer than librdkafka waits for a commit or to leave a group. Its version 2.16 can deadlock if a broker fails during an
+/// OffsetForLeaderEpoch request.
+const ENDS_WITHIN: Duration = Duration::from_secs(120);
 const COMMIT_EVERY: Duration = Duration::from_millis(250);
 
 /// The running group.
@@ -85,8 +88,15 @@ impl Readers {
     /// Lets the members commit once more and leave.
     pub fn stop(&mut self) {
         self.stop.store(true, Ordering::SeqCst);
-        for thread in self.threads.drain(..) {
-            let _ = thread.join();
+        let started = Instant::now();
+        while !self.threads.iter().all(JoinHandle::is_finished) && started.elapsed() < ENDS_WITHIN {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        // The other member has taken its partitions, so the group's history is still complete.
+        for _ in self.threads.drain(..).filter(|thread| !thread.is_finished()) {
+            eprintln!(
+                "chaos: a librdkafka consumer has outlasted all its timeouts, as after a deadlock; leaving it behind"
+            );
         }
     }
 }
