@@ -12,10 +12,11 @@ import pytest
 from chronik_pytest import paused, until
 from confluent_kafka import ConsumerGroupTopicPartitions, KafkaError, TopicPartition
 from conftest import done
+from fault_proxy import Fault
 from restored_cluster import ONLY_ON_SYNC, TIERED, WITH_ACLS, numbered, objects
 from tiered_cluster import HOUR_MS, eventually, now_ms
 
-pytest_plugins = ["restored_cluster"]
+pytest_plugins = ["restored_cluster", "tiered_fixtures"]
 
 EVERY_SECOND = "--remote-upload-interval-ms=1s"
 FOLLOW = ["--remote-storage-follow=auto", "--remote-upload-interval-ms=250"]
@@ -150,23 +151,26 @@ def offset_fetch_error(address, group):
         return int.from_bytes(responses.read(int.from_bytes(responses.read(4)))[-2:])
 
 
-def test_a_coordinator_is_loading_until_its_restored_log_is_downloaded(start, bucket_path):
-    source = start("source", ONLY_ON_SYNC)
+def test_a_coordinator_is_loading_until_its_restored_log_is_downloaded(start, bucket, proxy):
+    url, *flags = bucket.flags()
+    url = url.partition("=")[2]
+    source = start("source", ONLY_ON_SYNC, *flags, url=url)
     source.produce(source.create("events", **TIERED), numbered(0, 5))
     offsets = ConsumerGroupTopicPartitions("billing", [TopicPartition("events", 0, 3)])
     done(source.admin.alter_consumer_group_offsets([offsets]))
     source.run("storage", "sync")
     source.kill()
-    # A restore checks only the size of a segment, so this holds up the download after it.
-    segment = next(path for path in bucket_path.rglob("*.segment") if b"billing" in path.read_bytes())
-    intact = segment.read_bytes()
-    segment.write_bytes(bytes(len(intact)))
+    # The restore reads the segment once, and the download after it is held up.
+    keys = bucket.keys()
+    segment = next(key for key in keys if key.endswith(".segment") and b"billing" in bucket.read(key))
+    proxy.inject(None, f"^GET .*{segment}", once_per_request=True)
+    proxy.inject(Fault.SLOW_DOWN, f"^GET .*{segment}")
 
-    restored = start("restored", ONLY_ON_SYNC)
+    restored = start("restored", ONLY_ON_SYNC, *flags, url=url)
     restored.run("cluster", "status", "--wait")
     restored.run("cluster", "restore", "--from", restored.url)
     assert offset_fetch_error(restored.bootstrap, b"billing") == KafkaError.COORDINATOR_LOAD_IN_PROGRESS
-    segment.write_bytes(intact)
+    proxy.heal()
     until("a loaded coordinator", lambda: offset_fetch_error(restored.bootstrap, b"billing") == 0)
     assert restored.committed("billing") == {("events", 0): 3}
 

@@ -117,7 +117,8 @@ pub async fn check_groups(world: &'static World, expected: RangeInclusive<i64>) 
 pub async fn check_queue(source: &ModelSource) {
     let (world, linked) = (source.world, source.world.linked_topic(EVENTS.topic));
     let start = source.queue_start.get().min(linked.ends[&EVENTS.index].local_end);
-    let offsets = start.max(source.log(EVENTS).start)..latest_offset(world, EVENTS).await;
+    let first_kept = start.max(source.log(EVENTS).start);
+    let offsets = first_kept..latest_offset(world, EVENTS).await;
     let mut jobs = read_mirror(world, (EVENTS, world.state_of(EVENTS).replicas[0]), offsets).await;
     jobs.retain(|_, one| matches!(one.entry, LogEntry::Record(_)));
     let mut worker = PartitionWorker::new(world, &source.queue, (EVENTS.topic.name(), EVENTS.index));

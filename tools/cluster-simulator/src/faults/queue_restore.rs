@@ -78,7 +78,7 @@ struct QueueJobs {
 impl QueueJobs {
     async fn produce(&mut self, world: &'static World, name: &str) {
         let (mut batch, count) = (BatchBuilder::new(BatchOptions::default()), within(10..30) as i64);
-        (0..count).for_each(|_| _ = batch.append(wall_ms(), None, Some(b"job"), &[]).or_fail("no batch"));
+        (0..count).for_each(|_| batch.append(wall_ms(), None, Some(b"job"), &[]).or_fail("no batch"));
         let partition_data = vec![PartitionProduceData { index: 0, records: batch.finish().ok() }];
         let topic_data = vec![message!(TopicProduceData { name: name.into(), partition_data })];
         let request = message!(ProduceRequest { acks: -1, timeout_ms: 2_000, topic_data });
