@@ -31,6 +31,8 @@ pub struct ClusterResources {
     pub(crate) compatibility: BTreeMap<Option<String>, String>,
     /// A subject and its schema for each declared id that is in use, by context and id.
     pub(crate) schema_ids: SchemaIds,
+    /// The highest id that a schema has ever had, for the contexts in which a declared id is not in use.
+    pub(crate) max_schema_ids: BTreeMap<String, Option<i32>>,
     /// Whether the registry may be another product, which cannot skip the compatibility check of one version.
     pub(crate) is_registry_external: bool,
     /// What an export could not read.

@@ -1,5 +1,6 @@
 //! Reads a cluster's resources. Only what a file concerns is read, so a file needs no other permissions.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_access::Acl;
@@ -24,6 +25,8 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const GROUP: i8 = 32;
 const RESOURCES_PER_REQUEST: usize = 200;
+/// A name that only an ACL for all topics is likely to match.
+const PROBE_TOPIC: &str = "-chronik-export-probe";
 
 /// Why the resources could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -131,6 +134,7 @@ impl TargetCluster {
             SpecSection::Topics => {
                 self.read_topics(resources).await?;
                 self.read_topic_configs(&|name| !is_system_topic(name), resources).await?;
+                self.note_hidden_topics(resources).await?;
             }
             SpecSection::Configs => resources.configs = self.cluster_configs().await?,
             SpecSection::Groups => match self.client.configured_groups().await? {
@@ -150,8 +154,25 @@ impl TargetCluster {
             SpecSection::UserGroups => resources.user_groups = self.user_groups().await?,
             SpecSection::Quotas => resources.quotas = self.client.quotas().await?.into_iter().collect(),
             SpecSection::Schemas => {
-                self.read_subjects(self.registry.subjects(true).await?, resources).await?
+                self.read_subjects(self.registry.subjects(true).await?, resources).await?;
+                if !self.registry.is_external() {
+                    self.note_hidden_topics(resources).await?;
+                }
             }
+        }
+        Ok(())
+    }
+
+    /// Lists omit what a principal may not describe, but a request by name is rejected.
+    async fn note_hidden_topics(&self, resources: &mut ClusterResources) -> Result<(), ClientError> {
+        const OMISSION: &str = "omitted the topics that this principal may not describe, and their subjects, if any: \
+                                to export all, allow it Describe and DescribeConfigs on the topic *";
+        if resources.omissions.iter().any(|known| known == OMISSION) {
+            return Ok(());
+        }
+        let probed = self.client.metadata(Some(&[PROBE_TOPIC]), false).await?.topics;
+        if probed.iter().any(|topic| topic.error_code == ErrorCode::TopicAuthorizationFailed.code()) {
+            resources.omissions.push(OMISSION.to_owned());
         }
         Ok(())
     }
@@ -355,6 +376,12 @@ impl TargetCluster {
             if let Some(found) = self.registry.version_with_id(id, subject).await? {
                 let key = (context_of(&found.subject).to_owned(), id);
                 resources.schema_ids.insert(key, (found.subject, found.definition));
+            }
+            let context = context_of(subject).to_owned();
+            if !resources.schema_ids.contains_key(&(context.clone(), id))
+                && let Entry::Vacant(unknown) = resources.max_schema_ids.entry(context)
+            {
+                unknown.insert(self.registry.max_id(subject).await?);
             }
         }
         Ok(())

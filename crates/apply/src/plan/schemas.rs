@@ -53,6 +53,7 @@ pub(super) fn register(planner: &mut ApplyPlanner<'_>) {
             registry.ids.insert((context_of(name).to_owned(), *id), (name.clone(), schema.clone()));
         }
     }
+    warn_of_freed_ids(planner, &registry.ids);
     for (subject, level) in &spec.compatibility {
         if subject.as_ref().is_none_or(|subject| !is_new(planner, subject)) {
             set_level(planner, &mut registry, subject.clone(), level);
@@ -95,6 +96,24 @@ fn with_ids_first(schemas: &[SchemaSpec]) -> Vec<&SchemaSpec> {
     }
     first.extend(last);
     first
+}
+
+/// The registry forgets a permanently deleted schema, but its records may remain. A skipped id looks the same.
+fn warn_of_freed_ids(planner: &mut ApplyPlanner<'_>, used: &SchemaIds) {
+    let freed = planner.spec.schemas.iter().flatten().filter_map(|schema| {
+        let (context, id) = (context_of(&schema.subject), schema.id?);
+        let max = (*planner.resources.max_schema_ids.get(context)?)?;
+        (id <= max && !used.contains_key(&(context.to_owned(), id)))
+            .then(|| format!("{id} of {}", schema.subject))
+    });
+    let freed = Vec::from_iter(freed);
+    if !freed.is_empty() {
+        planner.plan.warnings.push(format!(
+            "the registry may have given declared ids to schemas that were permanently deleted ({}): any records of \
+             those will be read with the declared ones. Delete such records, or {WITHOUT_IDS}",
+            chronik_status::names(&freed, 0)
+        ));
+    }
 }
 
 /// Reverting a file does not revert the registry: serializers that use the latest version keep the newer one.

@@ -440,6 +440,35 @@ fn copied_records_keep_their_meaning() {
 }
 
 #[test]
+fn the_id_of_a_permanently_deleted_schema_causes_a_warning() {
+    let node = Node::start(&["--ephemeral"]);
+    let apply = |subject: &str, id: i32, kind: &str| {
+        let text = format!(r#"schemas: [{{subject: {subject}, id: {id}, schema: '"{kind}"'}}]"#);
+        exits(0, &node.admin_with_input(&["apply", "-"], &text))
+    };
+    assert!(!apply("old", 1, "int").contains("permanently"));
+    for path in ["/subjects/old", "/subjects/old?permanent=true"] {
+        assert_contains(&node.http("DELETE", path), &["[1]"]);
+    }
+    assert_contains(&apply("new", 1, "string"), &["were permanently deleted (1 of new)"]);
+    assert!(!(apply("new", 1, "string") + &apply("next", 2, "long")).contains("permanently"));
+}
+
+#[test]
+fn an_export_warns_if_acls_may_hide_topics() {
+    let directory = TempDir::new().unwrap();
+    for (visible, warns) in [("a", true), ("*", false)] {
+        let acl =
+            format!("{{principal: 'User:*', allow: [describe, describe_configs], topics: ['{visible}']}}");
+        let file =
+            write(&directory, "a.yaml", &format!("{{topics: [{{name: a}}, {{name: b}}], acls: [{acl}]}}"));
+        let node = Node::start(&["--ephemeral", WITH_ACLS[0], "--apply-file", &file]);
+        let output = exits(0, &node.admin(&["export", "--only", "topics"]));
+        assert_eq!(output.contains("may not describe"), warns, "{output}");
+    }
+}
+
+#[test]
 fn a_denied_export_names_the_permission_and_fails_a_pipeline() {
     let directory = TempDir::new().unwrap();
     let text = "{topics: [{name: a}], acls: [{principal: 'User:*', allow: [read], topics: [a]}]}";

@@ -174,6 +174,17 @@ impl SchemaRegistry {
         }
     }
 
+    /// Returns the highest id that a schema has ever had in the context of `subject`. Only Chronik's registry knows it.
+    ///
+    /// # Errors
+    /// Fails if the request fails.
+    pub async fn max_id(&self, subject: &str) -> Result<Option<i32>, HttpError> {
+        match self.send_request(&format!("/schemas/maxId?subject={}", encoded(subject)), None).await {
+            Err(HttpError::NotFound { .. } | HttpError::Refused { status: 404, .. }) => Ok(None),
+            id => id.map(Some),
+        }
+    }
+
     /// Checks a schema against one version or, by default, as a registration would. Changes nothing.
     ///
     /// # Errors

@@ -114,6 +114,14 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             types,
         )
         .add(
+            with_response::<i32>(
+                get("/schemas/maxId", "schemas_max_id", "Returns the highest id that a schema has ever had")
+                    .query::<String>("subject", "A subject, which determines the context"),
+                "The id; 0 if there has been none",
+            ),
+            max_id,
+        )
+        .add(
             with_response::<SchemaResponse>(
                 by_id("/schemas/ids/{id}", "schemas_get", "Gets a schema by id")
                     .query::<String>("format", FORMAT)
@@ -269,6 +277,18 @@ async fn list(
 
 async fn types(incoming: RegistryRequest) -> Response {
     incoming.respond(Ok(["JSON", "PROTOBUF", "AVRO"]))
+}
+
+async fn max_id(
+    Shared(registry): Shared<Arc<Registry>>,
+    incoming: RegistryRequest,
+    Query(query): Query<SchemaByIdQuery>,
+) -> Response {
+    let (name, rights) = (incoming.named(&query.subject), incoming.rights.clone());
+    let look = move |state: &RegistryState, _: &CachingParser| {
+        rights.check(chronik_access::Operation::Describe, &name).map(|()| state.last_id(split(&name).0))
+    };
+    incoming.respond(registry.read(look).await)
 }
 
 async fn get_by_id(
