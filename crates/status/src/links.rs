@@ -7,6 +7,8 @@ use chronik_base::NodeId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::StateKind;
+
 /// The default of [`CutoverRequest::timeout_ms`].
 pub const CUTOVER_TIMEOUT_DEFAULT_MS: u64 = 30_000;
 /// Its maximum.
@@ -136,6 +138,22 @@ pub struct LinkDescription {
     pub promoted_topics: u64,
     /// The number of mirror partitions that have stopped.
     pub stopped_partitions: u64,
+}
+
+impl LinkDescription {
+    /// Returns whether the link is set to copy a kind of state.
+    pub fn carries(&self, kind: StateKind) -> bool {
+        match kind {
+            StateKind::Topics => true,
+            StateKind::CommittedOffsets | StateKind::GroupConfigs | StateKind::QueueState => {
+                self.sync_offsets
+            }
+            StateKind::Schemas => self.sync_schemas,
+            StateKind::Acls => self.sync_acls,
+            StateKind::Quotas => self.sync_quotas,
+            StateKind::Users | StateKind::UserGroups | StateKind::Links => false,
+        }
+    }
 }
 
 /// The cluster's links.

@@ -2,7 +2,7 @@
 
 use chronik_status::{
     CutoverPartition, CutoverResponse, LinkDescription, LinkNotice, LinkPlan, LinkStatus, LinkSyncStatus,
-    MirrorLag, MirrorTopicState, MirrorTopicStatus, bytes, count, duration, names,
+    MirrorLag, MirrorTopicState, MirrorTopicStatus, StateKind, bytes, count, duration, names,
 };
 
 use crate::output::{or_dash, printable, table_text};
@@ -255,7 +255,13 @@ pub fn failover_preview(status: &LinkStatus) -> String {
         "would fail over {mirrors}, abort open transactions, and miss what is not mirrored: {}",
         lag_text(status.lag)
     );
-    sections([topics(status), incomplete(status), line(&summary)])
+    let link = &status.link;
+    let unsynced = StateKind::ALL.into_iter().filter(|kind| !link.carries(*kind));
+    let unsynced = Vec::from_iter(unsynced.map(StateKind::name)).join(", ");
+    let unsynced =
+        marked("NOTICE", &format!("the link does not copy the source's {unsynced}, if it has any"));
+    let notices = incomplete(status) + &sync_notices(&status.syncs) + &unsynced;
+    sections([topics(status), notices, line(&summary)])
 }
 
 /// Renders the result of a promotion or a failover.

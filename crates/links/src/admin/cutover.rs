@@ -95,7 +95,7 @@ pub(crate) async fn promote(
     );
     let mut response = response?;
     response.notices.extend(diverged.into_iter().map(|notice| LinkNotice::new(notice.what, CHECK_OFFSETS)));
-    response.notices.extend(left_behind.notices);
+    response.notices.extend(left_behind.into_notices());
     if topics.len() < ids.len() {
         report_late_writes(context, link, &ids, latest_report(controller, link).await, &mut response).await;
     }
@@ -133,8 +133,7 @@ pub(crate) async fn failover(
     let stops = topics.iter().filter_map(|mirror| first_stop(name, *mirror));
     response.notices.extend(stops.chain(unmirrored).map(|notice| LinkNotice::new(notice.what, "")));
     response.notices.extend(unsynced);
-    let unknown = left_behind.unknown_notice();
-    response.notices.extend(left_behind.notices.into_iter().chain(unknown));
+    response.notices.extend(left_behind.into_notices());
     Ok(response)
 }
 

@@ -37,7 +37,7 @@ pub(crate) fn sync_of(settings: &LinkSettings, kind: StateKind) -> Option<LinkSy
 #[derive(Default)]
 pub(crate) struct UnsyncedState {
     /// For each kind, the entries that the source has and this cluster lacks.
-    pub(crate) notices: Vec<LinkNotice>,
+    notices: Vec<LinkNotice>,
     /// The kinds that the source has not listed.
     unknown: Vec<&'static str>,
 }
@@ -62,14 +62,15 @@ impl UnsyncedState {
         state
     }
 
-    /// Names the kinds of which the source may have had entries.
-    pub(crate) fn unknown_notice(&self) -> Option<LinkNotice> {
-        (!self.unknown.is_empty()).then(|| {
+    /// Names the entries, and then the kinds of which the source may have some.
+    pub(crate) fn into_notices(mut self) -> Vec<LinkNotice> {
+        self.notices.extend((!self.unknown.is_empty()).then(|| {
             LinkNotice::new(
-                format!("the link has not copied the source's {}", self.unknown.join(", ")),
+                format!("the link has not copied the source's {}, if it has any", self.unknown.join(", ")),
                 "create those that the clients need; see docs/reference/carried-state.md",
             )
-        })
+        }));
+        self.notices
     }
 }
 

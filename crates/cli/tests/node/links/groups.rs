@@ -24,6 +24,8 @@ fn waiting_jobs_and_their_configs_survive_a_failover() {
     assert_eq!(source.ok("consume orders --share-group workers --max 1"), "c\n");
     target.ok("link sync old");
     source.nodes.clear();
+    let preview = target.ok("link failover old --topics *");
+    assert_contains(&preview, "does not copy the source's schemas, users, user groups, ACLs, quotas");
     let output = target.ok("link failover old --topics * --execute");
     assert!(!output.contains("did not follow"), "{output}");
     assert_contains(&output, "has not copied the source's schemas, users, user groups, ACLs, quotas");
@@ -83,6 +85,7 @@ fn a_cutover_names_what_only_the_source_has() {
             left[3].starts_with("quotas behind") && left[3].contains("alice") && left.len() == 4,
             "{left:?}"
         );
+        assert_contains(&response.notices.last().unwrap().what, "user groups, cluster links, if it has any");
     }
 }
 
