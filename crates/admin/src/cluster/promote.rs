@@ -18,7 +18,7 @@ pub struct PromoteArgs {
     #[arg(long)]
     voters_are_gone: bool,
     /// Also lead partitions for which the node is not in the ISR (unclean election): records that only other replicas
-    /// had are lost
+    /// had are lost. Also promote a node that has missed uploads to the bucket
     #[arg(long)]
     unclean: bool,
 }
