@@ -6,6 +6,7 @@ use chronik_base::NodeId;
 use chronik_protocol::messages::share_fetch::*;
 
 use super::connection::{Destination, Reply, SimulatedClient, check};
+use super::share_consumer::{only_partition, share_fetch};
 use crate::host::trace::OrFail;
 use crate::host::within;
 use crate::world::{World, eventually};
@@ -35,31 +36,14 @@ impl<'a> PartitionWorker<'a> {
         let topic = image.topic(self.topic).or_fail("a queue has no topic");
         let leader = topic.partitions.get(self.index).map_or(1, |state| state.leader.max(1));
         let (node, epoch) = self.session.take().unwrap_or((leader, 0));
-        let batch = |&offset| AcknowledgementBatch {
-            first_offset: offset,
-            last_offset: offset,
-            acknowledge_types: vec![ACCEPT],
-        };
-        let partition = FetchPartition {
-            partition_index: self.index,
-            acknowledgement_batches: accepted.iter().map(batch).collect(),
-        };
         let request = ShareFetchRequest {
-            group_id: Some(self.group.into()),
-            member_id: Some(self.member.as_str().into()),
-            share_session_epoch: epoch,
-            max_wait_ms: 200,
-            min_bytes: 1,
             max_records,
             share_acquire_mode: 1,
-            topics: vec![FetchTopic { topic_id: topic.id, partitions: vec![partition] }],
-            ..Default::default()
+            ..share_fetch((self.group, &self.member, epoch), (topic.id, self.index), (accepted, ACCEPT))
         };
-        let read = |response: ShareFetchResponse| {
-            check(response.error_code)?;
-            let data =
-                response.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
-            check(data.error_code).and(check(data.acknowledge_error_code)).map(|()| data.acquired_records)
+        let read = |response| {
+            let data = only_partition(response)?;
+            check(data.acknowledge_error_code).map(|()| data.acquired_records)
         };
         let acquired = self.client.send(Destination::Node(node), (2, &request), read).await?;
         self.session = Some((node, epoch + 1));

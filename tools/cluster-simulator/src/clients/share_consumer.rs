@@ -152,33 +152,12 @@ impl QueueWorker {
         }
         let (acquired, verdict) =
             (std::mem::take(&mut self.acquired), if chance(90) { ACCEPT } else { RELEASE });
-        let batch = |&offset| AcknowledgementBatch {
-            first_offset: offset,
-            last_offset: offset,
-            acknowledge_types: vec![verdict],
-        };
-        let partition = FetchPartition {
-            partition_index: queue.index,
-            acknowledgement_batches: acquired.iter().map(batch).collect(),
-        };
         let request = ShareFetchRequest {
-            group_id: Some(GROUP.into()),
-            member_id: Some("worker".into()),
-            share_session_epoch: epoch,
-            max_wait_ms: 200,
-            min_bytes: 1,
             max_records: 200,
             batch_size: 200,
-            topics: vec![FetchTopic { topic_id: self.topic_id, partitions: vec![partition] }],
-            ..Default::default()
+            ..share_fetch((GROUP, "worker", epoch), (self.topic_id, queue.index), (&acquired, verdict))
         };
-        let read = |response: ShareFetchResponse| {
-            check(response.error_code)?;
-            let data =
-                response.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
-            check(data.error_code).map(|()| data)
-        };
-        let data = client.send(to, (1, &request), read).await?;
+        let data = client.send(to, (1, &request), only_partition).await?;
         self.session = Some((client.node, epoch + 1));
         if data.acknowledge_error_code == 0 && verdict == ACCEPT {
             self.accepted.extend(acquired);
@@ -209,4 +188,34 @@ impl QueueWorker {
         }
         Ok(())
     }
+}
+
+/// Returns a request for one partition, which also acknowledges `offsets` with `verdict`.
+pub(super) fn share_fetch(
+    (group, member, share_session_epoch): (&str, &str, i32),
+    (topic_id, partition_index): (Uuid, i32),
+    (offsets, verdict): (&[i64], i8),
+) -> ShareFetchRequest {
+    let batch = |&offset| AcknowledgementBatch {
+        first_offset: offset,
+        last_offset: offset,
+        acknowledge_types: vec![verdict],
+    };
+    let partition =
+        FetchPartition { partition_index, acknowledgement_batches: offsets.iter().map(batch).collect() };
+    ShareFetchRequest {
+        group_id: Some(group.into()),
+        member_id: Some(member.into()),
+        share_session_epoch,
+        max_wait_ms: 200,
+        min_bytes: 1,
+        topics: vec![FetchTopic { topic_id, partitions: vec![partition] }],
+        ..Default::default()
+    }
+}
+
+pub(super) fn only_partition(response: ShareFetchResponse) -> Reply<PartitionData> {
+    check(response.error_code)?;
+    let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
+    check(data.error_code).map(|()| data)
 }
