@@ -98,7 +98,7 @@ pub use password::{
 };
 pub use random::{random_id, random_salt};
 pub use sasl::{
-    AuthError, Binding, Credentials, DelegationToken, Mechanism, MockCredentials, SaslClient,
+    AuthError, Binding, Credentials, DelegationToken, Mechanism, MockCredentials, MskSigner, SaslClient,
     SaslClientError, SaslServer, SaslStep, SaslSuccess, UnknownMechanism, bearer_token_in, check_password,
 };
 pub use secret::Secret;

@@ -220,6 +220,9 @@ impl ClientProperties {
 
     fn mechanism(&self) -> Result<Mechanism, PropertiesError> {
         let name = self.get("sasl.mechanism").or_else(|| self.get("sasl.mechanisms")).unwrap_or("GSSAPI");
+        if name == crate::msk_properties::MECHANISM {
+            return Ok(Mechanism::OauthBearer);
+        }
         name.parse::<Mechanism>().map_err(|_| PropertiesError::Value {
             name: "sasl.mechanism",
             value: name.to_owned(),

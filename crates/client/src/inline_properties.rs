@@ -9,6 +9,7 @@ use chronik_auth::{ClientTls, TicketSource, TlsSettings, TlsSource};
 
 pub use self::convert::InlineProperties;
 use crate::client_properties::jaas_options;
+use crate::msk_properties as msk;
 use crate::oauth::TokenOrigin;
 use crate::oauth_properties::{ENDPOINT_URL, is_built_in_class};
 use crate::{ClientProperties, HttpUrl, PropertiesError, SecuritySettings};
@@ -31,7 +32,8 @@ const SECURITY_PREFIXES: [&str; 6] = ["security.", "sasl.", "ssl.", "https.", "b
 
 const NO_FILES: &str = "a node reads no files for a link: pass the properties to `chronik link` with \
      --source-config, or put the content in ssl.truststore.certificates, ssl.keystore.certificate.chain, \
-     ssl.keystore.key, https.ca.pem, sasl.oauthbearer.token or sasl.kerberos.keytab.base64";
+     ssl.keystore.key, https.ca.pem, sasl.oauthbearer.token, sasl.aws.secret.access.key or \
+     sasl.kerberos.keytab.base64";
 const NO_TICKET_CACHE: &str = "a link cannot use a ticket cache for GSSAPI, which is the default of sasl.mechanism: \
      name a keytab in the properties of --source-config, or put its content in sasl.kerberos.keytab.base64";
 const NO_PROVIDERS: &str = "a link does not support config providers: write the values themselves";
@@ -100,7 +102,7 @@ impl ClientProperties {
             }
             if (name.ends_with(".class") || name == "security.providers") && !is_built_in_class(value) {
                 let problem = "a link cannot load Java classes: remove the property, and use a client \
-                               certificate, PLAIN, SCRAM, GSSAPI, or OAUTHBEARER with client credentials";
+                               certificate, PLAIN, SCRAM, GSSAPI, MSK IAM, or OAUTHBEARER with client credentials";
                 return Err(self.rejected(name, problem));
             }
         }
@@ -164,12 +166,13 @@ fn has_provider_reference(value: &str) -> bool {
 
 fn check_jaas(config: &str) -> Result<(), PropertiesError> {
     let module = config.split_whitespace().next().unwrap_or_default();
-    if ![PLAIN_MODULE, SCRAM_MODULE, OAUTH_MODULE].contains(&module) {
+    if ![PLAIN_MODULE, SCRAM_MODULE, OAUTH_MODULE, msk::LOGIN_MODULE].contains(&module) {
         let problem = format!("unknown login module: use {SCRAM_MODULE}, {PLAIN_MODULE} or {OAUTH_MODULE}");
         return Err(PropertiesError::invalid(JAAS, &problem));
     }
     let is_known = |name: &String| {
         JAAS_OPTIONS.contains(&name.as_str())
+            || msk::JAAS_OPTIONS.contains(&name.as_str())
             || name.starts_with("extension_")
             || name.starts_with("ssl.truststore.")
     };
@@ -192,7 +195,7 @@ fn require_inline(settings: &SecuritySettings) -> Result<(), PropertiesError> {
         Some(TokenOrigin::Endpoint(endpoint)) => {
             sources.extend(endpoint.trust.iter().map(|trust| &trust.source))
         }
-        Some(TokenOrigin::Static(_) | TokenOrigin::Source(_)) | None => {}
+        Some(TokenOrigin::Static(_) | TokenOrigin::Msk(_) | TokenOrigin::Source(_)) | None => {}
     }
     sources.into_iter().try_for_each(require_plain_pem)
 }

@@ -24,6 +24,7 @@ mod kerberos;
 mod kerberos_properties;
 mod log_dirs;
 mod member;
+mod msk_properties;
 mod oauth;
 mod oauth_properties;
 mod offset_moves;

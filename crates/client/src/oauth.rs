@@ -1,4 +1,4 @@
-//! Tokens for OAUTHBEARER: a fixed one, or from an identity provider by the client credentials grant (RFC 6749, 4.4).
+//! Tokens for OAUTHBEARER: a fixed one, a signed one for Amazon MSK, or one from an identity provider by the client credentials grant (RFC 6749, 4.4).
 //!
 //! A link's properties choose the endpoint, so an error never contains text from its response.
 
@@ -7,7 +7,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_auth::{ClientTls, SaslClient, SaslClientError, Secret, TlsError, TlsSettings, TrustStore};
+use chronik_auth::{
+    ClientTls, MskSigner, SaslClient, SaslClientError, Secret, TlsError, TlsSettings, TrustStore,
+};
 use chronik_base::{BoxFuture, Timestamp};
 use chronik_http_client::{read_body, root_cause};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -59,6 +61,7 @@ pub(crate) enum TokenOrigin {
     /// The path of a file whose first line is the token.
     File(String),
     Endpoint(Box<TokenEndpoint>),
+    Msk(MskSigner),
     Source(Arc<dyn TokenSource>),
 }
 
@@ -126,6 +129,7 @@ impl TokenProvider {
         let endpoint = match &self.settings.origin {
             TokenOrigin::Static(token) => return Ok(token.clone()),
             TokenOrigin::File(path) => return read_token(path),
+            TokenOrigin::Msk(signer) => return Ok(signer.token(crate::timestamp::now_ms())),
             TokenOrigin::Source(source) => return source.clone().token().await,
             TokenOrigin::Endpoint(endpoint) => endpoint,
         };

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use chronik_auth::{SaslClient, Secret, TrustStore};
 use reqwest::Url;
 
+use crate::msk_properties::is_msk_class;
 use crate::oauth::{OauthSettings, TokenEndpoint, TokenOrigin};
 use crate::{ClientProperties, PropertiesError};
 
@@ -24,7 +25,7 @@ const BUILT_IN_CLASSES: [&str; 5] = [
 ];
 
 pub(crate) fn is_built_in_class(class: &str) -> bool {
-    class.strip_prefix(PACKAGE).is_some_and(|name| BUILT_IN_CLASSES.contains(&name))
+    class.strip_prefix(PACKAGE).is_some_and(|name| BUILT_IN_CLASSES.contains(&name)) || is_msk_class(class)
 }
 
 impl ClientProperties {
@@ -39,6 +40,9 @@ impl ClientProperties {
     }
 
     fn token_origin(&self, jaas: &HashMap<String, String>) -> Result<TokenOrigin, PropertiesError> {
+        if let Some(signer) = self.msk_signer(jaas)? {
+            return Ok(TokenOrigin::Msk(signer));
+        }
         let url = match (self.get(STATIC_TOKEN), self.get(ENDPOINT_URL)) {
             (Some(token), None) => return Ok(TokenOrigin::Static(Secret::from(token.trim()))),
             (None, Some(url)) => url,

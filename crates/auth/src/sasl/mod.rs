@@ -1,5 +1,6 @@
 //! The client and server sides of SASL authentication, without I/O.
 
+mod aws_msk;
 mod binding;
 mod client;
 mod credentials;
@@ -12,6 +13,7 @@ mod plain;
 mod scram;
 mod server;
 
+pub use aws_msk::MskSigner;
 pub use binding::Binding;
 pub use client::SaslClient;
 pub use credentials::{Credentials, DelegationToken, MockCredentials};

@@ -7,6 +7,7 @@ use chronik_auth::{ClientTls, KerberosLogin, Keytab, TicketSource};
 
 use super::{JAAS, NO_TICKET_CACHE, OAUTH_MODULE, REGISTRY_PREFIX, REGISTRY_URL, SCRAM_MODULE};
 use crate::kerberos_properties::{KEYTAB, KEYTAB_CONTENT, PRINCIPAL, SERVICE_NAME};
+use crate::msk_properties as msk;
 use crate::oauth::{OauthSettings, TokenEndpoint, TokenOrigin, read_token};
 use crate::oauth_properties::{ENDPOINT_URL, STATIC_TOKEN};
 use crate::{ClientProperties, Login, PropertiesError, Security};
@@ -123,6 +124,15 @@ impl InlineProperties {
                 self.set(STATIC_TOKEN, token.expose());
             }
             TokenOrigin::Endpoint(endpoint) => self.add_endpoint(endpoint)?,
+            TokenOrigin::Msk(signer) => {
+                self.set(msk::REGION, &signer.region);
+                self.set(msk::KEY_ID, &signer.key_id);
+                self.set(msk::SECRET_KEY, signer.secret_key.expose());
+                self.set(
+                    msk::SESSION_TOKEN,
+                    signer.session_token.as_ref().map_or("", |token| token.expose()),
+                );
+            }
             // Properties cannot name one.
             TokenOrigin::Source(_) => {}
         }
