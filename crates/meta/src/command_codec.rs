@@ -51,7 +51,7 @@ const YIELD_PARTITIONS: u8 = 30;
 const COMMIT_REMOTE_LOG: u8 = 31;
 const FORGET_REMOTE_LOG: u8 = 32;
 const IMPORT_TOPIC: u8 = 33;
-// The kinds 34 to 49 are in `links_command_codec.rs`.
+// The kinds 34 to 49, 51 and 52 are in `links_command_codec.rs`.
 const ALTER_USER_GROUP: u8 = 50;
 
 /// Returns the name and the highest version of a command kind.
@@ -100,7 +100,11 @@ impl Command {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MetaEncoder::default();
         out.u8(self.kind());
-        out.u8(known(self.kind()).map_or(0, |(_, version)| version));
+        out.u8(match self {
+            // Nodes of level 6 must be able to read the others.
+            Command::Link(command) => u8::from(command.start_ms().is_some()),
+            _ => known(self.kind()).map_or(0, |(_, version)| version),
+        });
         match self {
             Command::SetClusterId { id } | Command::DeleteTopic { id } => out.uuid(id),
             Command::RegisterBroker { id, rack, endpoints, incarnation, directory } => {
@@ -340,7 +344,7 @@ impl Command {
             },
             IMPORT_TOPIC => Command::ImportTopic(get_imported(&mut input)?),
             CHANGE_PARTITION => Command::ChangePartition(get_change(&mut input)?),
-            _ => Command::Link(get_link_command(&mut input, kind)?),
+            _ => Command::Link(get_link_command(&mut input, kind, version)?),
         };
         input.finish()?;
         Ok(command)

@@ -13,7 +13,9 @@ use crate::delegation_token::{get_token, put_token};
 use crate::history::{get_epoch, put_epoch};
 use crate::image::{Broker, ElectionCounts, Image, Topic};
 use crate::level::FeatureLevel;
-use crate::links_codec::{get_link_tables, put_link_tables};
+use crate::links_codec::{
+    get_first_copies, get_link_tables, has_first_copies, put_first_copies, put_link_tables,
+};
 use crate::offline_replicas::{OFFLINE, UNHEALTHY, listed_in};
 use crate::partition::Partition;
 use crate::partitions::Partitions;
@@ -23,8 +25,9 @@ use crate::security_codec::{get_security, get_user_groups, put_security, put_use
 /// The latest encoding version. Version 1 added fencing and election state; 2 added ACLs, credentials and quotas; 3
 /// added features and delegation tokens; 4 added the history epochs; 5 added the configs of groups and client metrics;
 /// 6 added remote logs; 7 extended them, and is written only if there are any; 8 added cluster links, and is written
-/// only if there has ever been one; 9 added user groups, and is written only if there are any.
-const VERSION: u8 = 9;
+/// only if there has ever been one; 9 added user groups, and is written only if there are any; so is
+/// 10, which added the start times and first copies of links.
+const VERSION: u8 = 10;
 
 /// Returns the encoding version for a metadata level: the lowest sufficient one, so that earlier releases can read the
 /// image.
@@ -42,8 +45,10 @@ impl Image {
     /// Encodes the image. Equal images always have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MetaEncoder::default();
-        let version = if !self.security.user_groups().is_empty() {
+        let version = if has_first_copies(&self.links) {
             VERSION
+        } else if !self.security.user_groups().is_empty() {
+            9
         } else if self.has_moved_producer_ids() {
             8
         } else if self.has_remote_logs() {
@@ -101,6 +106,9 @@ impl Image {
         }
         if version > 8 {
             put_user_groups(&mut out, &self.security);
+        }
+        if version > 9 {
+            put_first_copies(&mut out, &self.links);
         }
         out.bytes
     }
@@ -160,6 +168,9 @@ impl Image {
         }
         if version > 8 {
             get_user_groups(&mut input, Arc::make_mut(&mut image.security))?;
+        }
+        if version > 9 {
+            get_first_copies(&mut input, &mut image.links)?;
         }
         input.finish()?;
         Ok(image)

@@ -6,7 +6,8 @@ use crate::command::Command;
 use crate::error::MetaError;
 use crate::features::{METADATA_LEVEL, supported};
 use crate::image::{Endpoint, Image};
-use crate::level::{FeatureLevel, LINK_LEVEL, REMOTE_LOG_LEVEL, USER_GROUP_LEVEL};
+use crate::level::{FIRST_COPY_LEVEL, FeatureLevel, LINK_LEVEL, REMOTE_LOG_LEVEL, USER_GROUP_LEVEL};
+use crate::links_command::LinkCommand;
 
 impl Command {
     /// Returns the lowest metadata level that supports the command.
@@ -23,6 +24,10 @@ impl Command {
             | Command::YieldPartitions { .. }
             | Command::ImportTopic(_) => 5,
             Command::CommitRemoteLog { .. } | Command::ForgetRemoteLog { .. } => REMOTE_LOG_LEVEL,
+            Command::Link(LinkCommand::RecordCopies { .. } | LinkCommand::RecopyPartitions { .. }) => {
+                FIRST_COPY_LEVEL
+            }
+            Command::Link(command) if command.start_ms().is_some() => FIRST_COPY_LEVEL,
             Command::Link(_) => LINK_LEVEL,
             Command::AlterUserGroup { .. } => USER_GROUP_LEVEL,
             Command::UpdateFeatures { levels } => {

@@ -74,14 +74,18 @@ pub use history::MetaOffset;
 pub use identity::{FORMAT, IdentityError, IdentityRole, NodeIdentity};
 pub use image::{Broker, ElectionCounts, Endpoint, Image, Topic};
 pub use imported_topic::{ImportedPartition, ImportedTopic};
-pub use level::{FeatureLevel, LEVEL, LINK_LEVEL, REMOTE_LOG_LEVEL, UNCLEAN_EPOCH_LEVEL, USER_GROUP_LEVEL};
+pub use level::{
+    FIRST_COPY_LEVEL, FeatureLevel, LEVEL, LINK_LEVEL, REMOTE_LOG_LEVEL, UNCLEAN_EPOCH_LEVEL,
+    USER_GROUP_LEVEL,
+};
 pub use lineage::{HistoryPosition, Lineage};
 pub use links::{Link, LinkProperties, LinkSettings, NamePatterns, glob_matches};
 pub use links_command::{LinkCommand, MirrorTransition, NewLinkedPartition, NewLinkedTopic};
 pub use links_error::LinkRejection;
 pub use links_limits::check_link_name;
 pub use links_topic::{
-    LinkedTopic, MirrorEnd, MirrorOrigin, MirrorState, MirrorStop, MirrorStopCause, leader_epoch_above,
+    FirstCopy, LinkedTopic, MirrorEnd, MirrorOrigin, MirrorState, MirrorStop, MirrorStopCause,
+    leader_epoch_above,
 };
 pub use names::topic_name_problem;
 pub use partition::Partition;

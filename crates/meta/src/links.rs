@@ -61,6 +61,8 @@ pub struct LinkSettings {
     pub sync_interval_ms: u64,
     /// The replication factor of new mirror topics, if the operator chose one.
     pub replication_factor: Option<u16>,
+    /// The first copy of a partition that is not compacted omits the records before this time, in milliseconds.
+    pub start_ms: Option<Timestamp>,
 }
 
 impl Default for LinkSettings {
@@ -79,6 +81,7 @@ impl Default for LinkSettings {
             throttle_bytes_per_second: None,
             sync_interval_ms: 5_000,
             replication_factor: None,
+            start_ms: None,
         }
     }
 }

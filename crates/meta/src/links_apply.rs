@@ -11,7 +11,7 @@ use crate::configs::ConfigChanges;
 use crate::image::{Image, Topic};
 use crate::links::{Link, LinkSettings};
 use crate::links_command::{LinkCommand, MirrorTransition, NewLinkedPartition, NewLinkedTopic};
-use crate::links_topic::{EPOCH_STEP, LinkedTopic, MirrorOrigin, MirrorState, MirrorStop};
+use crate::links_topic::{EPOCH_STEP, FirstCopy, LinkedTopic, MirrorOrigin, MirrorState, MirrorStop};
 use crate::partition::Partition;
 use crate::partitions::Partitions;
 
@@ -80,6 +80,19 @@ impl Image {
                     }
                 }
             }
+            LinkCommand::RecordCopies { partitions } => {
+                partitions.iter().for_each(|(topic, index, copy)| self.record_copy(topic, *index, *copy));
+            }
+            LinkCommand::RecopyPartitions { topic, partitions, .. } => self.change_linked(topic, |linked| {
+                for index in partitions {
+                    if linked.stopped.remove(index).is_some() {
+                        linked
+                            .copies
+                            .insert(*index, FirstCopy { has_caught_up: false, ..linked.first_copy(*index) });
+                    }
+                }
+                raise_version(linked);
+            }),
             LinkCommand::ChangeState { state, rollback, topics } => {
                 for transition in topics {
                     self.change_state(transition, *state, rollback.as_deref());
@@ -241,6 +254,16 @@ impl Image {
                         *partition = in_epoch(partition, epoch);
                     }
                 }
+            });
+        }
+    }
+
+    fn record_copy(&mut self, id: &TopicId, index: i32, copy: FirstCopy) {
+        let exists = self.topic_by_id(id).is_some_and(|topic| topic.partitions.get(index).is_some());
+        if exists && self.follows_source(id) {
+            self.change_linked(id, |linked| {
+                let known = linked.copies.get(&index).copied().unwrap_or_default();
+                linked.copies.insert(index, known.merged(copy));
             });
         }
     }

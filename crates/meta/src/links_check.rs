@@ -60,11 +60,12 @@ impl Image {
                 self.partition_led_by(*topic, *partition, *leader, *leader_epoch).map(|_| ())
             }
             LinkCommand::StopTopic { topic, .. } => self.following(topic, "stop mirroring").map(|_| ()),
-            LinkCommand::ResumePartitions { topic, version, .. } => {
+            LinkCommand::ResumePartitions { topic, version, .. }
+            | LinkCommand::RecopyPartitions { topic, version, .. } => {
                 let (topic, linked) = self.following(topic, "resume mirroring")?;
                 check_version(&topic.name, linked.version, *version)
             }
-            LinkCommand::RecordCaughtUp { .. } => Ok(()),
+            LinkCommand::RecordCaughtUp { .. } | LinkCommand::RecordCopies { .. } => Ok(()),
             LinkCommand::ChangeState { state, rollback, topics } => {
                 let length = rollback.as_ref().map_or(0, String::len);
                 check_range("the length of a rollback's reason", length, 0..=ROLLBACK_BYTES_MAX)?;

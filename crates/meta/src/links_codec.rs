@@ -8,7 +8,9 @@ use chronik_base::OrderedMap;
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::configs::{get_configs, put_configs};
 use crate::links::{Link, LinkSettings, LinkTables, NamePatterns};
-use crate::links_topic::{LinkedTopic, MirrorEnd, MirrorOrigin, MirrorState, MirrorStop, MirrorStopCause};
+use crate::links_topic::{
+    FirstCopy, LinkedTopic, MirrorEnd, MirrorOrigin, MirrorState, MirrorStop, MirrorStopCause,
+};
 use crate::security_codec::{get_security, put_security};
 
 pub(crate) fn put_link_tables(out: &mut MetaEncoder, tables: &LinkTables) {
@@ -30,6 +32,52 @@ pub(crate) fn get_link_tables(input: &mut MetaDecoder<'_>) -> Result<LinkTables,
             Ok((input.uuid("a topic id")?, Arc::new(get_linked_topic(input)?)))
         })?,
     })
+}
+
+/// Returns whether there is anything for [`put_first_copies`].
+pub(crate) fn has_first_copies(tables: &LinkTables) -> bool {
+    tables.by_name.iter().any(|(_, link)| link.settings.start_ms.is_some())
+        || tables.topics.iter().any(|(_, linked)| !linked.copies.is_empty())
+}
+
+/// Writes the start time of each link, and the first copies of each topic, in the order of their tables.
+pub(crate) fn put_first_copies(out: &mut MetaEncoder, tables: &LinkTables) {
+    for (_, link) in tables.by_name.iter() {
+        out.optional(link.settings.start_ms, MetaEncoder::signed);
+    }
+    for (_, linked) in tables.topics.iter() {
+        put_map(out, &linked.copies, |out, partition, copy| {
+            out.signed(i64::from(*partition));
+            put_copy(out, *copy);
+        });
+    }
+}
+
+pub(crate) fn get_first_copies(
+    input: &mut MetaDecoder<'_>,
+    tables: &mut LinkTables,
+) -> Result<(), CodecError> {
+    for (name, link) in tables.by_name.clone().iter() {
+        let start_ms = input.optional(|input| input.signed("a time"))?;
+        let settings = Arc::new(LinkSettings { start_ms, ..LinkSettings::clone(&link.settings) });
+        tables.by_name.insert(name.clone(), Arc::new(Link { settings, ..Link::clone(link) }));
+    }
+    for (id, linked) in tables.topics.clone().iter() {
+        let copies = get_map(input, "first copies", |input| {
+            Ok((input.number::<i32>("a partition's index")?, get_copy(input)?))
+        })?;
+        tables.topics.insert(*id, Arc::new(LinkedTopic { copies, ..LinkedTopic::clone(linked) }));
+    }
+    Ok(())
+}
+
+pub(crate) fn put_copy(out: &mut MetaEncoder, copy: FirstCopy) {
+    out.u8(u8::from(copy.has_caught_up));
+    out.unsigned(copy.skipped);
+}
+
+pub(crate) fn get_copy(input: &mut MetaDecoder<'_>) -> Result<FirstCopy, CodecError> {
+    Ok(FirstCopy { has_caught_up: input.flag("a flag")?, skipped: input.unsigned("a number of offsets")? })
 }
 
 fn put_map<K: Ord + Clone, V: Clone>(
@@ -117,6 +165,7 @@ pub(crate) fn get_settings(input: &mut MetaDecoder<'_>) -> Result<Arc<LinkSettin
         throttle_bytes_per_second: input.optional(|input| input.unsigned("a throttle"))?,
         sync_interval_ms: input.unsigned("a sync interval")?,
         replication_factor: input.optional(|input| input.number("a replication factor"))?,
+        start_ms: None,
     }))
 }
 
@@ -144,6 +193,7 @@ fn get_linked_topic(input: &mut MetaDecoder<'_>) -> Result<LinkedTopic, CodecErr
             Ok((input.number::<i32>("a partition's index")?, get_stop(input)?))
         })?,
         caught_up_ms: input.optional(|input| input.signed("a time"))?,
+        copies: OrderedMap::new(),
         rollback: input.optional_text("a rollback's reason")?,
         ends: get_ends(input)?,
     })

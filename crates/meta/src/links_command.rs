@@ -8,7 +8,7 @@ use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
 
 use crate::configs::Configs;
 use crate::links::LinkSettings;
-use crate::links_topic::{MirrorEnd, MirrorOrigin, MirrorState, MirrorStop};
+use crate::links_topic::{FirstCopy, MirrorEnd, MirrorOrigin, MirrorState, MirrorStop};
 
 /// The content of [`Command::Link`](crate::Command::Link).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,6 +122,20 @@ pub enum LinkCommand {
         /// Each local topic with its wall-clock time, in milliseconds.
         topics: Vec<(TopicId, Timestamp)>,
     },
+    /// Advances the first copies of partitions. Unknown partitions and sealed topics are ignored.
+    RecordCopies {
+        /// Each partition's local topic, index and state.
+        partitions: Vec<(TopicId, i32, FirstCopy)>,
+    },
+    /// Resumes stopped partitions as first copies. Others are ignored.
+    RecopyPartitions {
+        /// The local topic.
+        topic: TopicId,
+        /// The topic's version that the change is based on.
+        version: u64,
+        /// The partitions' indexes.
+        partitions: Vec<i32>,
+    },
     /// Changes the state of all these topics, or of none. Sealing raises their partitions' leader epochs.
     ChangeState {
         /// The new state.
@@ -138,6 +152,16 @@ pub enum LinkCommand {
         /// The end of the other cluster's colliding ids.
         colliding_end: i64,
     },
+}
+
+impl LinkCommand {
+    /// Returns the start time in its settings, which needs a later version of the command.
+    pub(crate) fn start_ms(&self) -> Option<Timestamp> {
+        match self {
+            Self::Create { settings, .. } | Self::Alter { settings, .. } => settings.start_ms,
+            _ => None,
+        }
+    }
 }
 
 /// The content of [`LinkCommand::CreateTopic`].

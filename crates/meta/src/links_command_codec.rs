@@ -1,10 +1,13 @@
 //! The encoding of the links' commands. Their kinds continue those of `command_codec.rs`.
 
+use std::sync::Arc;
+
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::configs::{get_configs, put_configs};
+use crate::links::LinkSettings;
 use crate::links_codec::{
-    get_ends, get_origin, get_settings, get_state, get_stop, put_ends, put_origin, put_settings, put_state,
-    put_stop,
+    get_copy, get_ends, get_origin, get_settings, get_state, get_stop, put_copy, put_ends, put_origin,
+    put_settings, put_state, put_stop,
 };
 use crate::links_command::{LinkCommand, MirrorTransition, NewLinkedPartition, NewLinkedTopic};
 use crate::security_codec::{get_acls, get_entity, get_limit, put_acls, put_entity, put_limit};
@@ -25,12 +28,14 @@ const RESUME_PARTITIONS: u8 = 46;
 const RECORD_CAUGHT_UP: u8 = 47;
 const CHANGE_MIRROR_STATE: u8 = 48;
 const MOVE_PRODUCER_IDS: u8 = 49;
+const RECORD_COPIES: u8 = 51;
+const RECOPY_PARTITIONS: u8 = 52;
 
 /// Returns the name and the highest version of a command kind.
 pub(crate) fn known_link_command(kind: u8) -> Option<(&'static str, u8)> {
     Some(match kind {
-        CREATE_LINK => ("CreateLink", 0),
-        ALTER_LINK => ("AlterLink", 0),
+        CREATE_LINK => ("CreateLink", 1),
+        ALTER_LINK => ("AlterLink", 1),
         DELETE_LINK => ("DeleteLink", 0),
         FORGET_DELETED_TOPICS => ("ForgetDeletedTopics", 0),
         SYNC_ACLS => ("SyncAcls", 0),
@@ -45,6 +50,8 @@ pub(crate) fn known_link_command(kind: u8) -> Option<(&'static str, u8)> {
         RECORD_CAUGHT_UP => ("RecordCaughtUp", 0),
         CHANGE_MIRROR_STATE => ("ChangeMirrorState", 0),
         MOVE_PRODUCER_IDS => ("MoveProducerIds", 0),
+        RECORD_COPIES => ("RecordCopies", 0),
+        RECOPY_PARTITIONS => ("RecopyPartitions", 0),
         _ => return None,
     })
 }
@@ -67,6 +74,8 @@ pub(crate) fn link_command_kind(command: &LinkCommand) -> u8 {
         LinkCommand::RecordCaughtUp { .. } => RECORD_CAUGHT_UP,
         LinkCommand::ChangeState { .. } => CHANGE_MIRROR_STATE,
         LinkCommand::MoveProducerIds { .. } => MOVE_PRODUCER_IDS,
+        LinkCommand::RecordCopies { .. } => RECORD_COPIES,
+        LinkCommand::RecopyPartitions { .. } => RECOPY_PARTITIONS,
     }
 }
 
@@ -127,7 +136,15 @@ pub(crate) fn put_link_command(out: &mut MetaEncoder, command: &LinkCommand) {
             out.uuid(topic);
             put_stop(out, stop);
         }
-        LinkCommand::ResumePartitions { topic, version, partitions } => {
+        LinkCommand::RecordCopies { partitions } => {
+            out.list(partitions.iter(), |out, (topic, index, copy)| {
+                out.uuid(topic);
+                out.signed(i64::from(*index));
+                put_copy(out, *copy);
+            })
+        }
+        LinkCommand::ResumePartitions { topic, version, partitions }
+        | LinkCommand::RecopyPartitions { topic, version, partitions } => {
             out.uuid(topic);
             out.unsigned(*version);
             out.list(partitions.iter(), |out, index| out.signed(i64::from(*index)));
@@ -146,21 +163,37 @@ pub(crate) fn put_link_command(out: &mut MetaEncoder, command: &LinkCommand) {
             out.signed(*colliding_end);
         }
     }
+    if let Some(start_ms) = command.start_ms() {
+        out.signed(start_ms);
+    }
 }
 
-pub(crate) fn get_link_command(input: &mut MetaDecoder<'_>, kind: u8) -> Result<LinkCommand, CodecError> {
+/// Version 1 of a command with settings ends with their start time.
+fn get_versioned_settings(input: &mut MetaDecoder<'_>, version: u8) -> Result<Arc<LinkSettings>, CodecError> {
+    let mut settings = get_settings(input)?;
+    if version > 0 {
+        Arc::make_mut(&mut settings).start_ms = Some(input.signed("a time")?);
+    }
+    Ok(settings)
+}
+
+pub(crate) fn get_link_command(
+    input: &mut MetaDecoder<'_>,
+    kind: u8,
+    version: u8,
+) -> Result<LinkCommand, CodecError> {
     Ok(match kind {
         CREATE_LINK => LinkCommand::Create {
             name: input.text("a link's name")?.to_owned(),
             id: input.uuid("a link's id")?,
             created: input.signed("a time")?,
             source_cluster_id: input.text("a cluster id")?.to_owned(),
-            settings: get_settings(input)?,
+            settings: get_versioned_settings(input, version)?,
         },
         ALTER_LINK => LinkCommand::Alter {
             link: input.uuid("a link's id")?,
             version: input.unsigned("a version")?,
-            settings: get_settings(input)?,
+            settings: get_versioned_settings(input, version)?,
         },
         DELETE_LINK => LinkCommand::Delete { link: input.uuid("a link's id")? },
         FORGET_DELETED_TOPICS => LinkCommand::ForgetDeletedTopics {
@@ -201,6 +234,16 @@ pub(crate) fn get_link_command(input: &mut MetaDecoder<'_>, kind: u8) -> Result<
             topic: input.uuid("a topic id")?,
             version: input.unsigned("a version")?,
             partitions: input.list("partitions", |input| input.number("a partition's index"))?,
+        },
+        RECOPY_PARTITIONS => LinkCommand::RecopyPartitions {
+            topic: input.uuid("a topic id")?,
+            version: input.unsigned("a version")?,
+            partitions: input.list("partitions", |input| input.number("a partition's index"))?,
+        },
+        RECORD_COPIES => LinkCommand::RecordCopies {
+            partitions: input.list("partitions", |input| {
+                Ok((input.uuid("a topic id")?, input.number("a partition")?, get_copy(input)?))
+            })?,
         },
         RECORD_CAUGHT_UP => LinkCommand::RecordCaughtUp {
             topics: input.list("topics", |input| Ok((input.uuid("a topic id")?, input.signed("a time")?)))?,

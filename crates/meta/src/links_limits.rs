@@ -62,6 +62,7 @@ impl LinkSettings {
             ));
         }
         check_range("the sync interval in milliseconds", self.sync_interval_ms, 100..=3_600_000)?;
+        check_range("the start time in milliseconds", self.start_ms.unwrap_or(1), 1..=i64::MAX)?;
         check_range("the replication factor", self.replication_factor.unwrap_or(1), 1..=32_767)
     }
 }

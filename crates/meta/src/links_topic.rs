@@ -32,10 +32,40 @@ pub struct LinkedTopic {
     pub stopped: OrderedMap<i32, MirrorStop>,
     /// The last recorded time at which all partitions had all of the source's records, in milliseconds.
     pub caught_up_ms: Option<Timestamp>,
+    /// The first copies that have ended or skipped offsets, by partition.
+    pub copies: OrderedMap<i32, FirstCopy>,
     /// Why the last promotion was rolled back. The next one clears it.
     pub rollback: Option<String>,
     /// Where mirroring ended, by partition. Provisional while sealing, and empty before.
     pub ends: BTreeMap<i32, MirrorEnd>,
+}
+
+impl LinkedTopic {
+    /// Returns the state of a partition's first copy.
+    pub fn first_copy(&self, partition: i32) -> FirstCopy {
+        let unrecorded = FirstCopy { has_caught_up: self.caught_up_ms.is_some(), skipped: 0 };
+        self.copies.get(&partition).copied().unwrap_or(unrecorded)
+    }
+}
+
+/// The copy of the records that a partition's source had before its mirror was caught up.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FirstCopy {
+    /// Whether the mirror has reached the source's end. Until then, it skips what the source deletes first.
+    pub has_caught_up: bool,
+    /// The number of offsets that it has skipped.
+    pub skipped: u64,
+}
+
+impl FirstCopy {
+    /// Combines two records of the same copy, in any order.
+    #[must_use]
+    pub fn merged(self, other: Self) -> Self {
+        Self {
+            has_caught_up: self.has_caught_up || other.has_caught_up,
+            skipped: self.skipped.max(other.skipped),
+        }
+    }
 }
 
 /// The stage of a [`LinkedTopic`]. Times are wall-clock milliseconds.

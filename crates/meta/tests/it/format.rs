@@ -297,7 +297,7 @@ fn commands_on_user_groups() -> Vec<Command> {
 }
 
 /// The fixtures that today's version writes, with their commands.
-fn todays() -> [(&'static str, Vec<Command>); 8] {
+fn todays() -> [(&'static str, Vec<Command>); 9] {
     [
         ("v2", commands()),
         ("v3", commands_on_security()),
@@ -307,6 +307,7 @@ fn todays() -> [(&'static str, Vec<Command>); 8] {
         ("v8", commands_on_imports()),
         ("v9", crate::links::history()),
         ("v10", commands_on_user_groups()),
+        ("v11", crate::links::first_copies()),
     ]
 }
 
@@ -354,6 +355,21 @@ fn read(version: &str, count: usize) -> Arc<Image> {
     assert_eq!(log.image(), snapshot.image());
     assert_eq!((replayed.replayed, loaded.snapshot_offset), (count, count as u64));
     log.image().clone()
+}
+
+#[test]
+fn the_fixtures_of_version_11_are_read() {
+    let commands = crate::links::first_copies();
+    let image = read("v11", commands.len());
+    assert_eq!((image.link("old").unwrap().settings.start_ms, image.level()), (Some(1_234), 7));
+    let (_, linked) = image.linked_topics().next().unwrap();
+    let copies = linked.copies.iter().map(|(index, copy)| (*index, copy.has_caught_up, copy.skipped));
+    assert_eq!(Vec::from_iter(copies), [(0, false, 5), (1, true, 9)]);
+    assert!(linked.stopped.is_empty());
+
+    let mut older = Image::default();
+    older.apply(&register_at(6));
+    assert_eq!(commands.iter().filter(|command| older.check_level(command).is_err()).count(), 6);
 }
 
 #[test]

@@ -8,8 +8,8 @@ use chronik_access::{
 };
 use chronik_base::{ErrorCode, Uuid};
 use chronik_meta::{
-    Command, Configs, Endpoint, Image, LinkCommand, LinkSettings, LinkedTopic, MetaError, MirrorEnd,
-    MirrorOrigin, MirrorState, MirrorStop, MirrorStopCause, MirrorTransition, NamePatterns,
+    Command, Configs, Endpoint, FirstCopy, Image, LinkCommand, LinkSettings, LinkedTopic, MetaError,
+    MirrorEnd, MirrorOrigin, MirrorState, MirrorStop, MirrorStopCause, MirrorTransition, NamePatterns,
     NewLinkedPartition, NewLinkedTopic, glob_matches, leader_epoch_above,
 };
 
@@ -49,6 +49,7 @@ fn settings() -> LinkSettings {
         throttle_bytes_per_second: Some(1000),
         sync_interval_ms: 300,
         replication_factor: Some(3),
+        start_ms: None,
     }
 }
 
@@ -121,6 +122,26 @@ fn setup() -> Vec<Command> {
         create("old", LINK).into(),
         mirror("t", TOPIC, None).into(),
     ]
+}
+
+/// The commands of level 7, after those of [`setup`]. The fixture `v11` holds them.
+pub fn first_copies() -> Vec<Command> {
+    let record = |index, has_caught_up, skipped| LinkCommand::RecordCopies {
+        partitions: vec![(TOPIC, index, FirstCopy { has_caught_up, skipped })],
+    };
+    let endpoints = vec![Endpoint { listener: "metadata-level".to_owned(), host: String::new(), port: 7 }];
+    let own = Uuid([1; 16]);
+    let commands = [
+        alter(LinkSettings { start_ms: Some(1_234), ..settings() }),
+        record(0, true, 5),
+        record(1, true, 9),
+        record(1, false, 3),
+        record(2, true, 1),
+        stop(10),
+        LinkCommand::RecopyPartitions { topic: TOPIC, version: 2, partitions: vec![0, 1] },
+    ];
+    let register = Command::RegisterBroker { id: 1, rack: None, endpoints, incarnation: own, directory: own };
+    [register].into_iter().chain(setup().into_iter().skip(1)).chain(commands.map(Command::from)).collect()
 }
 
 /// Every command of links, in an order in which each can be applied. The fixture `v9` holds them.
