@@ -37,6 +37,12 @@ pub(crate) struct MirrorReport {
     pub(crate) watched_ms: Option<u64>,
     /// Whether a forwarded write awaits the source's response.
     pub(crate) is_forwarding: bool,
+    /// Whether the replicas, the disk or a validation keep the mirror from fetching now.
+    #[serde(skip)]
+    pub(crate) is_busy: bool,
+    /// Whether the link's throttle or a quota at the source does.
+    #[serde(skip)]
+    pub(crate) is_throttled: bool,
     /// The oldest open transactions or, once sealed, those that this leader aborted, as producer id and first offset.
     /// At most `MirrorEnd::ABORTED_MAX`.
     pub(crate) transactions: Vec<(i64, i64)>,

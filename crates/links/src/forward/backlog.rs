@@ -10,12 +10,13 @@ use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, Timestamp};
 use chronik_log::{PartitionKey, PrincipalLookup};
-use chronik_partitions::Partition;
+use chronik_partitions::{AppendTime, Partition};
 use chronik_records::BatchHeader;
 use tokio::sync::{Notify, oneshot};
 
 use super::confirm::ExpectedBatch;
 use super::direct_writes::DirectWrites;
+use super::policy::ForwardDeadline;
 use super::queue::{ForwardAction, ForwardQueue};
 use super::result::{ForwardAck, ForwardError, ForwardResult, ForwardedWrite};
 
@@ -44,6 +45,8 @@ pub(super) struct ForwardBacklog {
     /// The waits that the task has yet to start.
     pub(super) confirmations: Vec<BatchConfirmation>,
     pub(super) has_task: bool,
+    /// Until this time, new writes are [`ForwardedWrite::is_delayed`].
+    pub(super) delayed_until_ms: u64,
     bytes: usize,
     next_id: u64,
 }
@@ -68,6 +71,25 @@ pub(super) fn note_failed(partition: &Partition, records: &Bytes, wall_ms: Times
     partition.note_rejected(records, ErrorCode::NotEnoughReplicas, wall_ms);
 }
 
+fn duplicate_ack(partition: &Partition, base_offset: i64) -> ForwardAck {
+    ForwardAck { base_offset, log_append_time: -1, log_start_offset: partition.log_start() }
+}
+
+/// Returns the response for a batch that has been mirrored since it was queued.
+pub(super) fn find_duplicate(
+    partition: &Partition,
+    header: &BatchHeader,
+    wall_ms: Timestamp,
+) -> Option<ForwardResult> {
+    match partition.local_log().check_forwarded(header, wall_ms, &|| None) {
+        Ok(offset) => Some(Ok(duplicate_ack(partition, offset?))),
+        Err(error) if error.error_code() == ErrorCode::DuplicateSequenceNumber => {
+            Some(Err(ForwardError::new(error.error_code(), error.to_string())))
+        }
+        Err(_) => None,
+    }
+}
+
 impl ForwardBacklog {
     /// Queues a batch, unless it would overtake another of its producer, or there is no room.
     pub(super) fn add(
@@ -75,8 +97,8 @@ impl ForwardBacklog {
         partition: &Arc<Partition>,
         records: Bytes,
         header: BatchHeader,
-        deadline_ms: u64,
-        wall_ms: Timestamp,
+        deadline: ForwardDeadline,
+        AppendTime { wall_ms, now_ms, .. }: AppendTime,
         principal: PrincipalLookup<'_>,
     ) -> Result<ForwardedWrite, ForwardError> {
         let (key, committed_before) = (partition.key(), partition.high_watermark());
@@ -97,16 +119,16 @@ impl ForwardBacklog {
         let (id, (reply, result)) = (self.next_id, oneshot::channel());
         self.next_id += 1;
         self.bytes += records.len() + BATCH_OVERHEAD_BYTES;
-        self.batches.insert(id, BacklogBatch { records, header, committed_before, deadline_ms, reply });
-        let ack = duplicate.map(|base_offset| ForwardAck {
-            base_offset,
-            log_append_time: -1,
-            log_start_offset: partition.log_start(),
-        });
+        self.batches.insert(
+            id,
+            BacklogBatch { records, header, committed_before, deadline_ms: deadline.sent_ms, reply },
+        );
+        let ack = duplicate.map(|offset| duplicate_ack(partition, offset));
         self.queues.entry(key).or_insert_with(|| (partition.clone(), ForwardQueue::default()));
-        self.change(key, wall_ms, |_, queue| queue.push(id, header, deadline_ms, ack));
+        self.change(key, wall_ms, |_, queue| queue.push(id, header, deadline, ack));
         Ok(ForwardedWrite {
             is_congested: waiting >= BATCHES_CONGESTED || self.bytes >= BYTES_MAX / 2,
+            is_delayed: now_ms < self.delayed_until_ms,
             result,
         })
     }
@@ -155,10 +177,10 @@ impl ForwardBacklog {
     pub(super) fn change_all(
         &mut self,
         wall_ms: Timestamp,
-        change: impl Fn(&Partition, &mut ForwardQueue) -> Vec<ForwardAction>,
+        mut change: impl FnMut(&Partition, &mut ForwardQueue) -> Vec<ForwardAction>,
     ) {
         for key in Vec::from_iter(self.queues.keys().copied()) {
-            self.change(key, wall_ms, &change);
+            self.change(key, wall_ms, &mut change);
         }
     }
 }

@@ -15,7 +15,7 @@ use chronik_records::BatchHeader;
 use tokio::sync::watch;
 
 use super::backlog::{SharedBacklog, note_failed};
-use super::policy::{ForwardPolicy, wait_limit_ms};
+use super::policy::{ForwardDeadline, ForwardPolicy, wait_limit_ms};
 use super::result::{ForwardError, ForwardedWrite};
 use super::sender::ForwardSender;
 use crate::context::LinkContext;
@@ -126,8 +126,8 @@ impl Forwarder {
         let records = Bytes::copy_from_slice(records);
         let shared = self.by_link.lock().entry(link).or_default().clone();
         let mut backlog = shared.backlog.lock();
-        let deadline_ms = time.now_ms + wait_limit_ms(timeout_ms);
-        let write = backlog.add(partition, records, header, deadline_ms, time.wall_ms, principal)?;
+        let deadline = ForwardDeadline::new(time.now_ms, timeout_ms);
+        let write = backlog.add(partition, records, header, deadline, time, principal)?;
         let has_task = std::mem::replace(&mut backlog.has_task, true);
         drop(backlog);
         if has_task {

@@ -28,6 +28,23 @@ pub(super) fn wait_limit_ms(timeout_ms: i32) -> u64 {
     (u64::try_from(timeout_ms).unwrap_or(0) / 2).clamp(1_000, 15_000)
 }
 
+/// When a batch times out, on the monotonic clock.
+#[derive(Clone, Copy)]
+pub(super) struct ForwardDeadline {
+    /// While the source cannot have it.
+    pub(super) unsent_ms: u64,
+    /// Afterwards. librdkafka, whose producers are not idempotent by default, waits twice as long as its requests say.
+    pub(super) sent_ms: u64,
+}
+
+impl ForwardDeadline {
+    /// `timeout_ms` is the request's.
+    pub(super) fn new(now_ms: u64, timeout_ms: i32) -> Self {
+        let sent_ms = (u64::try_from(timeout_ms).unwrap_or(0) * 9 / 5).clamp(2_000, 120_000);
+        Self { unsent_ms: now_ms + wait_limit_ms(timeout_ms), sent_ms: now_ms + sent_ms }
+    }
+}
+
 pub(super) fn promoting() -> ForwardError {
     ForwardError::retriable("this mirror topic is being promoted: retry")
 }
@@ -122,7 +139,10 @@ impl ForwardPolicy {
         if is_behind && lag > CATCH_UP_RECORDS_MAX {
             return reject(format!("this partition is {lag} records behind: retry once it has caught up"));
         }
-        Ok(!is_behind && report.problem.is_none())
+        if report.is_throttled && self.promotions.contains_key(&key.topic_id) {
+            return Err(promoting());
+        }
+        Ok(!(is_behind || report.is_busy || report.is_throttled) && report.problem.is_none())
     }
 
     fn link_of(&self, key: PartitionKey) -> Result<&Arc<Link>, ForwardError> {

@@ -8,10 +8,15 @@ use std::collections::BTreeSet;
 use chronik_base::ErrorCode;
 use chronik_records::BatchHeader;
 
+use super::policy::ForwardDeadline;
 use super::result::{ForwardAck, ForwardError, ForwardResult};
 use crate::source::{SourceError, SourceErrorKind};
 
 pub(super) const RETRY_BACKOFF_MS: u64 = 100;
+/// While a written batch has waited this long for the mirror, no further one is sent.
+pub(super) const STALL_MS: u64 = 2_000;
+/// The time of a fetch's read at the source is known to within this much.
+pub(super) const FETCH_MARGIN_MS: u64 = 1_000;
 
 /// What the source's response, or the lack of one, means for a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,10 +73,21 @@ pub(super) enum ForwardAction {
 pub(super) struct ForwardEntry {
     pub(super) id: u64,
     header: BatchHeader,
-    deadline_ms: u64,
+    deadline: ForwardDeadline,
     /// Whether a failed attempt may have written the batch.
     pub(super) is_uncertain: bool,
     ack: Option<ForwardAck>,
+    /// The source's claim that it is out of order, which only the mirror can verify: Kafka remembers five batches of a
+    /// producer, and one after a restart.
+    rejection: Option<ForwardError>,
+    /// When the source returned `ack` or `rejection`.
+    responded_ms: Option<u64>,
+}
+
+impl ForwardEntry {
+    fn may_be_written(&self) -> bool {
+        self.is_uncertain || self.ack.is_some() || self.rejection.is_some()
+    }
 }
 
 #[derive(Default)]
@@ -80,6 +96,8 @@ pub(super) struct ForwardQueue {
     /// The batch whose response is outstanding, even if it has failed meanwhile.
     sending: Option<u64>,
     retry_at_ms: u64,
+    /// Whether the partition's mirror has a problem of its own, which must not close the window of the others.
+    pub(super) is_failing: bool,
 }
 
 fn producer_of(header: &BatchHeader) -> Option<(i64, i16)> {
@@ -114,19 +132,76 @@ impl ForwardQueue {
         &mut self,
         id: u64,
         header: BatchHeader,
-        deadline_ms: u64,
+        deadline: ForwardDeadline,
         ack: Option<ForwardAck>,
     ) -> Vec<ForwardAction> {
-        self.entries.push(ForwardEntry { id, header, deadline_ms, is_uncertain: false, ack });
+        self.entries.push(ForwardEntry {
+            id,
+            header,
+            deadline,
+            is_uncertain: false,
+            ack,
+            rejection: None,
+            responded_ms: None,
+        });
         Vec::from_iter(ack.map(|ack| ForwardAction::Confirm(id, ack)))
     }
 
     /// Returns the batch that can be sent now.
     pub(super) fn sendable(&self, now_ms: u64) -> Option<&ForwardEntry> {
-        if self.is_sending() || now_ms < self.retry_at_ms {
+        if self.is_sending() || now_ms < self.retry_at_ms || self.is_stalled(now_ms) {
             return None;
         }
-        self.entries.iter().find(|entry| entry.ack.is_none())
+        self.entries.iter().find(|entry| entry.ack.is_none()).filter(|entry| entry.rejection.is_none())
+    }
+
+    pub(super) fn is_stalled(&self, now_ms: u64) -> bool {
+        self.entries
+            .iter()
+            .find_map(|entry| entry.responded_ms)
+            .is_some_and(|at_ms| now_ms >= at_ms + STALL_MS)
+    }
+
+    /// Returns whether a batch that was sent waits for the mirror, or is about to.
+    pub(super) fn awaits_mirror(&self) -> bool {
+        self.is_sending() || self.entries.iter().any(|entry| entry.responded_ms.is_some())
+    }
+
+    pub(super) fn unconfirmed_bytes(&self) -> usize {
+        self.entries.iter().filter(|entry| entry.ack.is_some()).map(|entry| entry.header.total_size()).sum()
+    }
+
+    /// Settles the next batches that `find` has in the log, and a rejection that the mirror has confirmed. The source had
+    /// no more than the mirror at `caught_up_ms`.
+    pub(super) fn compare_with_log(
+        &mut self,
+        caught_up_ms: Option<u64>,
+        find: impl Fn(&BatchHeader) -> Option<ForwardResult>,
+    ) -> Vec<ForwardAction> {
+        let (mut actions, sending) = (Vec::new(), self.sending);
+        for entry in self.entries.iter_mut().filter(|entry| entry.ack.is_none() && Some(entry.id) != sending)
+        {
+            let is_verified = entry
+                .responded_ms
+                .zip(caught_up_ms)
+                .is_some_and(|(at_ms, caught_up_ms)| caught_up_ms >= at_ms + FETCH_MARGIN_MS);
+            let error = match producer_of(&entry.header).and_then(|_| find(&entry.header)) {
+                Some(Ok(ack)) => {
+                    (entry.ack, entry.rejection) = (Some(ack), None);
+                    actions.push(ForwardAction::Confirm(entry.id, ack));
+                    continue;
+                }
+                Some(Err(error)) => Some(error),
+                None => entry.rejection.take_if(|_| is_verified),
+            };
+            if let Some(error) = error {
+                let id = entry.id;
+                entry.rejection = None;
+                actions.extend(self.fail(&error, |entry| entry.id == id));
+            }
+            break;
+        }
+        actions
     }
 
     pub(super) fn on_sent(&mut self, id: u64) {
@@ -142,8 +217,12 @@ impl ForwardQueue {
         entry.is_uncertain |= matches!(verdict, SourceVerdict::Moved | SourceVerdict::Unknown);
         let error = match verdict {
             SourceVerdict::Appended(ack) => {
-                entry.ack = Some(ack);
+                (entry.ack, entry.responded_ms) = (Some(ack), Some(now_ms));
                 return vec![ForwardAction::Confirm(id, ack)];
+            }
+            SourceVerdict::Rejected(error) if error.code == ErrorCode::OutOfOrderSequenceNumber => {
+                (entry.rejection, entry.responded_ms) = (Some(error), Some(now_ms));
+                return Vec::new();
             }
             SourceVerdict::Rejected(error) => error,
             // Only the producer may risk a duplicate.
@@ -172,7 +251,11 @@ impl ForwardQueue {
     pub(super) fn expire(&mut self, now_ms: u64) -> Vec<ForwardAction> {
         let error =
             ForwardError::retriable("forwarding to the link's source timed out: see `chronik link status`");
-        self.fail(&error, |entry| entry.deadline_ms <= now_ms)
+        let sending = self.sending;
+        self.fail(&error, |entry| {
+            let is_sent = entry.may_be_written() || Some(entry.id) == sending;
+            now_ms >= if is_sent { entry.deadline.sent_ms } else { entry.deadline.unsent_ms }
+        })
     }
 
     pub(super) fn fail_unsent(&mut self, error: &ForwardError) -> Vec<ForwardAction> {
@@ -198,7 +281,7 @@ impl ForwardQueue {
             } else {
                 return true;
             };
-            let error = if is_sent || entry.is_uncertain { error.after_send() } else { error };
+            let error = if is_sent || entry.may_be_written() { error.after_send() } else { error };
             actions.push(ForwardAction::Respond(entry.id, Err(error)));
             false
         });

@@ -35,17 +35,21 @@ pub(super) struct OutboundBatch {
     pub(super) count: i32,
 }
 
-/// Fills one request per broker with the oldest batches, so that no partition starves.
-pub(super) fn by_broker(mut batches: Vec<OutboundBatch>) -> BTreeMap<NodeId, Vec<OutboundBatch>> {
+/// Fills one request per broker with the oldest batches, so that no partition starves. `room` is a broker's window.
+pub(super) fn by_broker(
+    mut batches: Vec<OutboundBatch>,
+    room: impl Fn(NodeId) -> usize,
+) -> BTreeMap<NodeId, Vec<OutboundBatch>> {
     batches.sort_unstable_by_key(|batch| batch.id);
     let mut requests: BTreeMap<NodeId, (usize, Vec<OutboundBatch>)> = BTreeMap::new();
     for batch in batches {
         let (bytes, request) = requests.entry(batch.broker).or_default();
-        if *bytes < REQUEST_BYTES {
+        if *bytes < REQUEST_BYTES.min(room(batch.broker)) {
             *bytes += batch.records.len();
             request.push(batch);
         }
     }
+    requests.retain(|_, (_, request)| !request.is_empty());
     requests.into_iter().map(|(broker, (_, request))| (broker, request)).collect()
 }
 

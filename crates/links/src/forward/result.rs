@@ -66,6 +66,9 @@ impl ForwardError {
 pub struct ForwardedWrite {
     /// Whether many batches are waiting. The client's next request should then not be read before this one completes.
     pub is_congested: bool,
+    /// Whether the mirror has recently held batches back. Unread requests could then time out at the client, and still be
+    /// forwarded afterwards, so only a client that expects no response should get backpressure.
+    pub is_delayed: bool,
     pub(super) result: oneshot::Receiver<ForwardResult>,
 }
 

@@ -12,13 +12,14 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::watch;
 
-use super::backlog::{BatchConfirmation, ForwardBacklog, SharedBacklog};
+use super::backlog::{BatchConfirmation, ForwardBacklog, SharedBacklog, find_duplicate};
 use super::policy::{ForwardPolicy, promoting};
 use super::queue::{RETRY_BACKOFF_MS, SourceVerdict};
 use super::request::{OutboundBatch, PRODUCE_VERSION_MAX, by_broker, produce_request, verdicts};
 use super::result::ForwardError;
+use super::window::ForwardWindow;
 use crate::context::LinkContext;
-use crate::mirror::Mirrors;
+use crate::mirror::{AwaitedPartitions, Mirrors};
 use crate::source::{SourceConnection, SourceError, SourceMetadata, SourceResult};
 
 /// The resolution of timeouts and backoffs.
@@ -26,10 +27,15 @@ const TICK_MS: u64 = 50;
 /// How long the connections outlive the last batch.
 const IDLE_MS: u64 = 60_000;
 
+/// How long writes count as delayed after the mirror has held one back.
+const DELAYED_MS: u64 = 15_000;
+/// The longest delay that a source's quota can demand.
+const QUOTA_MS_MAX: u64 = 300_000;
+
 enum ForwardEvent {
     Metadata(SourceResult<SourceMetadata>),
     Produced(Box<ForwardResponse>),
-    Confirmed { key: PartitionKey, id: u64, is_committed: bool },
+    Confirmed { key: PartitionKey, id: u64, is_committed: bool, broker: Option<NodeId>, bytes: usize },
 }
 
 struct ForwardResponse {
@@ -37,6 +43,7 @@ struct ForwardResponse {
     connection: Option<SourceConnection>,
     verdicts: Vec<(OutboundBatch, SourceVerdict)>,
     error: Option<SourceError>,
+    throttle_ms: u64,
 }
 
 pub(super) struct ForwardSender {
@@ -54,6 +61,9 @@ pub(super) struct ForwardSender {
     last_busy_ms: u64,
     idle_connections: BTreeMap<NodeId, SourceConnection>,
     busy_brokers: BTreeSet<NodeId>,
+    windows: BTreeMap<NodeId, ForwardWindow>,
+    /// What the mirrors were last told.
+    awaited: AwaitedPartitions,
     log_line: LogLimiter,
 }
 
@@ -72,6 +82,8 @@ impl ForwardSender {
             last_busy_ms: 0,
             idle_connections: BTreeMap::new(),
             busy_brokers: BTreeSet::new(),
+            windows: BTreeMap::new(),
+            awaited: AwaitedPartitions::new(),
             log_line: LogLimiter::default(),
         }
     }
@@ -124,6 +136,7 @@ impl ForwardSender {
             self.send(backlog, link, now_ms);
             self.look_up_leaders(link, now_ms);
         }
+        self.publish_awaited(backlog, link.as_deref());
         if !backlog.queues.is_empty() {
             self.last_busy_ms = now_ms;
             return Some(TICK_MS);
@@ -131,6 +144,21 @@ impl ForwardSender {
         let left_ms = (self.last_busy_ms + IDLE_MS).saturating_sub(now_ms);
         backlog.has_task = left_ms > 0 && link.is_some();
         backlog.has_task.then_some(left_ms)
+    }
+
+    /// Has the mirror fetch what was sent, despite a throttle or a pause.
+    fn publish_awaited(&mut self, backlog: &ForwardBacklog, link: Option<&Link>) {
+        let mut awaited = AwaitedPartitions::new();
+        if link.is_some_and(|link| link.settings.paused || link.settings.throttle_bytes_per_second.is_some())
+        {
+            awaited.extend(
+                backlog.queues.iter().filter(|(_, (_, queue))| queue.awaits_mirror()).map(|(key, _)| *key),
+            );
+        }
+        if awaited != self.awaited {
+            self.awaited = awaited.clone();
+            self.mirrors.set_awaited(self.link, awaited);
+        }
     }
 
     fn follow(&mut self, backlog: &mut ForwardBacklog, policy: Arc<ForwardPolicy>) {
@@ -154,7 +182,10 @@ impl ForwardSender {
                 }
             }
             ForwardEvent::Produced(response) => self.on_response(backlog, *response, now_ms),
-            ForwardEvent::Confirmed { key, id, is_committed } => {
+            ForwardEvent::Confirmed { key, id, is_committed, broker, bytes } => {
+                if let Some(broker) = broker.filter(|_| is_committed) {
+                    self.windows.entry(broker).or_default().on_confirmed(bytes, now_ms);
+                }
                 backlog.change(key, self.context.node.wall_ms(), |_, queue| {
                     queue.on_confirmed(id, is_committed)
                 });
@@ -163,7 +194,8 @@ impl ForwardSender {
     }
 
     fn on_response(&mut self, backlog: &mut ForwardBacklog, response: ForwardResponse, now_ms: u64) {
-        let ForwardResponse { broker, connection, verdicts, error } = response;
+        let ForwardResponse { broker, connection, verdicts, error, throttle_ms } = response;
+        self.windows.entry(broker).or_default().resume_ms = now_ms + throttle_ms;
         self.busy_brokers.remove(&broker);
         self.idle_connections.extend(connection.map(|connection| (broker, connection)));
         if let Some(error) = error {
@@ -193,35 +225,66 @@ impl ForwardSender {
     /// Fails the batches that have timed out, or can no longer be sent or acknowledged.
     fn tick(&mut self, backlog: &mut ForwardBacklog, now_ms: u64) {
         self.tick_at_ms = now_ms + TICK_MS;
-        let is_isolated = self.context.metadata.quorum().is_isolated(now_ms);
-        backlog.change_all(self.context.node.wall_ms(), |partition, queue| {
+        let (is_isolated, wall_ms) =
+            (self.context.metadata.quorum().is_isolated(now_ms), self.context.node.wall_ms());
+        let mut is_delayed = self.windows.values().any(|window| now_ms < window.resume_ms);
+        backlog.change_all(wall_ms, |partition, queue| {
             if partition.write_source() != WriteSource::Link {
                 return queue.fail(&promoting(), |_| true);
             }
             if is_isolated && partition.is_stalled(now_ms) {
                 return queue.fail(&ForwardError::not_leader(), |_| true);
             }
-            let mut actions = queue.expire(now_ms);
-            if let Err(error) = self.policy.may_send(partition.key(), self.mirrors.report(partition).as_ref())
-            {
-                actions.extend(queue.fail_unsent(&error));
+            let report = self.mirrors.report(partition);
+            let caught_up_ms =
+                report.as_ref().and_then(|report| now_ms.checked_sub(report.caught_up_age_ms?));
+            let mut actions =
+                queue.compare_with_log(caught_up_ms, |header| find_duplicate(partition, header, wall_ms));
+            actions.extend(queue.expire(now_ms));
+            queue.is_failing = report.as_ref().is_none_or(|report| report.problem.is_some());
+            is_delayed |= queue.is_failing || queue.is_stalled(now_ms);
+            match self.policy.may_send(partition.key(), report.as_ref()) {
+                Ok(may_send) => is_delayed |= !may_send && report.is_some_and(|report| !report.is_busy),
+                Err(error) => actions.extend(queue.fail_unsent(&error)),
             }
             actions
         });
+        if is_delayed {
+            backlog.delayed_until_ms = now_ms + DELAYED_MS;
+        }
     }
 
     fn confirm(&self, confirmation: BatchConfirmation, now_ms: u64) {
         let BatchConfirmation { id, partition, expected, deadline_ms } = confirmation;
         let (context, limit) =
             (self.context.clone(), Duration::from_millis(deadline_ms.saturating_sub(now_ms)));
+        let (broker, bytes) = (self.known_leader(&partition), expected.records.len());
         self.running.push(Box::pin(async move {
             let result = tokio::time::timeout(limit, expected.await_commit(&context, &partition)).await;
-            ForwardEvent::Confirmed { key: partition.key(), id, is_committed: result.unwrap_or(false) }
+            ForwardEvent::Confirmed {
+                key: partition.key(),
+                id,
+                is_committed: result.unwrap_or(false),
+                broker,
+                bytes,
+            }
         }));
     }
 
     fn send(&mut self, backlog: &mut ForwardBacklog, link: &Arc<Link>, now_ms: u64) {
-        for (broker, batches) in by_broker(self.sendable(backlog, now_ms)) {
+        let batches = self.sendable(backlog, now_ms);
+        if batches.is_empty() {
+            return;
+        }
+        let mut unconfirmed: BTreeMap<Option<NodeId>, usize> = BTreeMap::new();
+        for (partition, queue) in backlog.queues.values().filter(|(_, queue)| !queue.is_failing) {
+            *unconfirmed.entry(self.known_leader(partition)).or_default() += queue.unconfirmed_bytes();
+        }
+        let room = |broker: NodeId| {
+            let window = self.windows.get(&broker).copied().unwrap_or_default();
+            window.room(unconfirmed.get(&Some(broker)).copied().unwrap_or(0), now_ms)
+        };
+        for (broker, batches) in by_broker(batches, room) {
             for batch in &batches {
                 backlog.queues.entry(batch.key).and_modify(|(_, queue)| queue.on_sent(batch.id));
             }
@@ -259,10 +322,13 @@ impl ForwardSender {
         batches
     }
 
+    fn known_leader(&self, partition: &Partition) -> Option<NodeId> {
+        self.metadata.partition(&partition.topic, partition.index).ok()?.leader
+    }
+
     /// Returns a partition's leader at the source, or schedules a lookup.
     fn leader(&mut self, partition: &Partition) -> Option<NodeId> {
-        let leader =
-            self.metadata.partition(&partition.topic, partition.index).ok().and_then(|found| found.leader);
+        let leader = self.known_leader(partition);
         if leader.is_none() {
             self.stale_topics.insert(partition.topic.to_string());
         }
@@ -312,11 +378,15 @@ async fn produce(
     idle: Option<SourceConnection>,
     batches: Vec<OutboundBatch>,
 ) -> ForwardEvent {
+    let mut throttle_ms = 0;
     let (connection, (verdicts, error)) = match connect(&context, &link, broker, idle).await {
         Ok(mut connection) => {
             let request = produce_request(&batches);
             let outcome = match connection.call(PRODUCE_VERSION_MAX, Duration::ZERO, move |_| request).await {
-                Ok(response) => verdicts(&batches, &response),
+                Ok(response) => {
+                    throttle_ms = u64::try_from(response.throttle_time_ms).unwrap_or(0).min(QUOTA_MS_MAX);
+                    verdicts(&batches, &response)
+                }
                 Err(error) => (vec![SourceVerdict::of(&error, -1); batches.len()], Some(error)),
             };
             (Some(connection), outcome)
@@ -328,5 +398,5 @@ async fn produce(
         }
     };
     let verdicts = batches.into_iter().zip(verdicts).collect();
-    ForwardEvent::Produced(Box::new(ForwardResponse { broker, connection, verdicts, error }))
+    ForwardEvent::Produced(Box::new(ForwardResponse { broker, connection, verdicts, error, throttle_ms }))
 }

@@ -14,8 +14,8 @@ use chronik_records::{
 
 use super::confirm::ExpectedBatch;
 use super::direct_writes::DirectWrites;
-use super::policy::{ForwardPolicy, promoting, wait_limit_ms};
-use super::queue::{ForwardAction, ForwardQueue, RETRY_BACKOFF_MS, SourceVerdict};
+use super::policy::{ForwardDeadline, ForwardPolicy, promoting, wait_limit_ms};
+use super::queue::{FETCH_MARGIN_MS, ForwardAction, ForwardQueue, RETRY_BACKOFF_MS, STALL_MS, SourceVerdict};
 use super::request::{OutboundBatch, REQUEST_BYTES, by_broker, produce_request, verdicts};
 use super::result::{ForwardAck, ForwardError};
 use crate::report::MirrorReport;
@@ -25,6 +25,7 @@ use crate::testing::{LINK, ORDERS, caught_up, linked_image, stopped_image};
 const KEY: PartitionKey = PartitionKey { topic_id: ORDERS, partition: 0 };
 const PRODUCER: i64 = 1 << 50;
 const DEADLINE_MS: u64 = 15_000;
+const SENT_DEADLINE_MS: u64 = 54_000;
 const NOT_WRITTEN: ErrorCode = ErrorCode::NotEnoughReplicas;
 const MAYBE_WRITTEN: ErrorCode = ErrorCode::RequestTimedOut;
 const READ_ONLY: ErrorCode = ErrorCode::InvalidTopicException;
@@ -47,6 +48,10 @@ fn header(producer_id: i64, base_sequence: i32) -> BatchHeader {
     }
 }
 
+fn deadline(now_ms: u64) -> ForwardDeadline {
+    ForwardDeadline::new(now_ms, 30_000)
+}
+
 fn ack(base_offset: i64) -> ForwardAck {
     ForwardAck { base_offset, log_append_time: -1, log_start_offset: 0 }
 }
@@ -55,7 +60,7 @@ fn ack(base_offset: i64) -> ForwardAck {
 fn queue_of(batches: &[(i64, i32)]) -> ForwardQueue {
     let mut queue = ForwardQueue::default();
     for (id, &(producer, sequence)) in (0..).zip(batches) {
-        assert_eq!(queue.push(id, header(producer, sequence), DEADLINE_MS + id, None), []);
+        assert_eq!(queue.push(id, header(producer, sequence), deadline(id), None), []);
     }
     queue
 }
@@ -106,8 +111,13 @@ fn no_batch_overtakes_a_first_one_that_fails() {
             assert_eq!(queue.on_response(verdict(at_source), now_ms), []);
             assert_eq!(send(&mut queue, now_ms), None);
         }
-        assert_eq!(errors(queue.expire(DEADLINE_MS)), [(0, code), (1, NOT_WRITTEN), (3, NOT_WRITTEN)]);
-        assert_eq!(send(&mut queue, DEADLINE_MS), Some(2));
+        if code == MAYBE_WRITTEN {
+            assert_eq!(queue.expire(DEADLINE_MS), []);
+            assert_eq!(errors(queue.expire(SENT_DEADLINE_MS))[..2], [(0, code), (1, NOT_WRITTEN)]);
+        } else {
+            assert_eq!(errors(queue.expire(DEADLINE_MS)), [(0, code), (1, NOT_WRITTEN), (3, NOT_WRITTEN)]);
+            assert_eq!(send(&mut queue, DEADLINE_MS), Some(2));
+        }
     }
 }
 
@@ -139,12 +149,42 @@ fn a_batch_without_a_sequence_is_not_repeated_after_a_lost_response() {
 fn a_request_that_outlives_its_batch_blocks_the_drain_and_the_retry() {
     let mut queue = queue_of(&[(1, 0)]);
     send(&mut queue, 0);
-    assert_eq!(errors(queue.expire(DEADLINE_MS)), [(0, MAYBE_WRITTEN)]);
+    assert_eq!(errors(queue.expire(SENT_DEADLINE_MS)), [(0, MAYBE_WRITTEN)]);
     assert!(!queue.is_idle());
-    queue.push(1, header(1, 0), 2 * DEADLINE_MS, None);
-    assert_eq!(send(&mut queue, DEADLINE_MS), None);
-    assert_eq!(queue.on_response(SourceVerdict::Appended(ack(0)), DEADLINE_MS), []);
-    assert_eq!(send(&mut queue, DEADLINE_MS), Some(1));
+    queue.push(1, header(1, 0), deadline(SENT_DEADLINE_MS), None);
+    assert_eq!(send(&mut queue, SENT_DEADLINE_MS), None);
+    assert_eq!(queue.on_response(SourceVerdict::Appended(ack(0)), SENT_DEADLINE_MS), []);
+    assert_eq!(send(&mut queue, SENT_DEADLINE_MS), Some(1));
+}
+
+#[test]
+fn a_written_batch_outwaits_the_unsent_ones_and_holds_them_back() {
+    let mut queue = queue_of(&[(-1, -1), (-1, -1)]);
+    send(&mut queue, 0);
+    queue.on_response(SourceVerdict::Appended(ack(0)), 0);
+    assert!(queue.sendable(STALL_MS - 1).is_some() && queue.sendable(STALL_MS).is_none());
+    assert_eq!(errors(queue.expire(SENT_DEADLINE_MS - 1)), [(1, NOT_WRITTEN)]);
+    assert_eq!(queue.on_confirmed(0, true), [ForwardAction::Respond(0, Ok(ack(0)))]);
+}
+
+#[test]
+fn only_the_mirror_decides_that_a_batch_is_out_of_order() {
+    let out_of_order = ErrorCode::OutOfOrderSequenceNumber;
+    for is_duplicate in [true, false] {
+        let mut queue = queue_of(&[(1, 0), (1, 10)]);
+        send(&mut queue, 0);
+        assert_eq!(queue.on_response(verdict(out_of_order), 100), []);
+        assert_eq!(queue.compare_with_log(Some(100), |_| None), []);
+        assert_eq!(send(&mut queue, 500), None);
+        let find = |batch: &BatchHeader| is_duplicate.then(|| Ok(ack(batch.base_sequence.into())));
+        let actions = queue.compare_with_log(Some(100 + FETCH_MARGIN_MS), find);
+        match is_duplicate {
+            true => {
+                assert_eq!(actions, [ForwardAction::Confirm(0, ack(0)), ForwardAction::Confirm(1, ack(10))])
+            }
+            false => assert_eq!(errors(actions), [(0, out_of_order), (1, NOT_WRITTEN)]),
+        }
+    }
 }
 
 #[test]
@@ -161,7 +201,7 @@ fn sent_batches_survive_a_leader_change_but_not_a_failover() {
 #[test]
 fn a_duplicate_in_the_log_only_waits_for_its_commit() {
     let mut queue = ForwardQueue::default();
-    assert_eq!(queue.push(0, header(1, 0), DEADLINE_MS, Some(ack(5))), [ForwardAction::Confirm(0, ack(5))]);
+    assert_eq!(queue.push(0, header(1, 0), deadline(0), Some(ack(5))), [ForwardAction::Confirm(0, ack(5))]);
     assert_eq!(send(&mut queue, 0), None);
 }
 
@@ -192,12 +232,17 @@ fn outbound(id: u64, partition: i32, broker: i32, bytes: usize) -> OutboundBatch
 
 #[test]
 fn the_oldest_batches_share_a_request_to_their_broker() {
-    let requests = by_broker(vec![
-        outbound(9, 0, 1, 1),
-        outbound(5, 1, 1, REQUEST_BYTES),
-        outbound(4, 2, 1, 1),
-        outbound(7, 3, 2, 1),
-    ]);
+    let requests = by_broker(
+        vec![
+            outbound(9, 0, 1, 1),
+            outbound(5, 1, 1, REQUEST_BYTES),
+            outbound(4, 2, 1, 1),
+            outbound(7, 3, 2, 1),
+            outbound(8, 4, 3, 1),
+        ],
+        |broker| if broker == 3 { 0 } else { usize::MAX },
+    );
+    assert!(!requests.contains_key(&3));
     for (broker, partitions) in [(1, vec![2, 1]), (2, vec![3])] {
         let request = produce_request(&requests[&broker]);
         assert_eq!((request.acks, request.topic_data.len()), (-1, 1));
@@ -366,6 +411,8 @@ fn nothing_is_sent_that_would_not_be_mirrored_soon() {
     assert_eq!(decide(&policy, behind(50, None)), Ok(false));
     assert_eq!(decide(&policy, behind(50_000, Some(9_000))), Err(NOT_WRITTEN));
     assert_eq!(decide(&policy, MirrorReport::default()), Ok(false));
+    assert_eq!(decide(&policy, MirrorReport { is_throttled: true, ..caught_up(0) }), Ok(false));
+    assert_eq!(decide(&policy, MirrorReport { is_busy: true, ..caught_up(0) }), Ok(false));
     assert_eq!(decide(&policy, MirrorReport { problem: Some("full".into()), ..caught_up(0) }), Ok(false));
     assert_eq!(decide(&forwarding(linked_image(), true), caught_up(0)), Err(NOT_WRITTEN));
     assert_eq!(

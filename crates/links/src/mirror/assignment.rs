@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use chronik_base::{NodeId, Timestamp, TopicId};
 use chronik_log::PartitionKey;
-use chronik_meta::{Image, Link};
+use chronik_meta::{FIRST_COPY_LEVEL, FirstCopy, Image, Link};
+
+/// The partitions with a forwarded write that is not mirrored yet. Neither the throttle nor a pause holds them back.
+pub(crate) type AwaitedPartitions = BTreeSet<PartitionKey>;
 
 /// A partition that this node leads. Times are on the monotonic clock, and negative before its origin.
 #[derive(Clone, Debug, Default)]
@@ -14,8 +17,13 @@ pub(super) struct MirrorAssignment {
     /// Zero before Kafka 2.8.
     pub(super) source_id: TopicId,
     pub(super) leader_epoch: i32,
-    /// False while paused, stopped or sealing.
+    /// False while stopped or sealing, and during a pause once no forwarded write awaits it.
     pub(super) is_running: bool,
+    pub(super) is_stopped: bool,
+    /// `None` until the upgrade that lets the metadata record it is finalized.
+    pub(super) first_copy: Option<FirstCopy>,
+    /// The link's start time, on the wall clock, unless the topic is compacted.
+    pub(super) start_ms: Option<Timestamp>,
     /// The lowest since the mirror was last caught up. `None` if the source has not compacted the topic since.
     pub(super) delete_retention_ms: Option<i64>,
     pub(super) created_ms: i64,
@@ -33,25 +41,37 @@ pub(super) struct LinkAssignment {
 
 impl LinkAssignment {
     /// `origin` is the wall-clock time at which the monotonic clock was 0.
-    pub(super) fn of(image: &Image, link: &Link, node: NodeId, origin: Timestamp) -> Self {
+    pub(super) fn of(
+        image: &Image,
+        link: &Link,
+        node: NodeId,
+        origin: Timestamp,
+        awaited: &AwaitedPartitions,
+    ) -> Self {
         let (mut assigned, mut leaders) = (Self::default(), BTreeSet::from([node]));
         for (topic, linked) in image.topics_of_link(link.id).filter(|(_, linked)| !linked.state.is_promoted())
         {
             let follows = linked.state.follows_source();
             for (index, state) in topic.partitions.iter() {
-                let is_running = follows && !link.settings.paused && !linked.stopped.contains_key(&index);
+                let (key, is_stopped) = (
+                    PartitionKey { topic_id: topic.id, partition: index },
+                    linked.stopped.contains_key(&index),
+                );
+                let is_running = follows && !is_stopped && (!link.settings.paused || awaited.contains(&key));
                 if is_running && state.leader >= 0 {
                     leaders.insert(state.leader);
                 }
                 if state.leader != node {
                     continue;
                 }
-                let key = PartitionKey { topic_id: topic.id, partition: index };
                 let assignment = MirrorAssignment {
                     topic: topic.name.clone(),
                     source_id: linked.source.topic_id,
                     leader_epoch: state.leader_epoch,
                     is_running,
+                    is_stopped,
+                    first_copy: (image.level() >= FIRST_COPY_LEVEL).then(|| linked.first_copy(index)),
+                    start_ms: link.settings.start_ms.filter(|_| linked.source.delete_retention_ms.is_none()),
                     delete_retention_ms: linked.source.delete_retention_ms,
                     created_ms: topic.created.saturating_sub(origin),
                     caught_up_ms: linked.caught_up_ms.map(|time| time.saturating_sub(origin)),
@@ -79,7 +99,7 @@ mod tests {
         let running = |image: &Image, node, paused| {
             let mut link = Link::clone(image.link("old").unwrap());
             Arc::make_mut(&mut link.settings).paused = paused;
-            let assigned = LinkAssignment::of(image, &link, node, 0);
+            let assigned = LinkAssignment::of(image, &link, node, 0, &AwaitedPartitions::new());
             Vec::from_iter(assigned.partitions.values().map(|one| one.is_running))
         };
         assert_eq!(running(&linked_image(), 1, false), [true; 2]);

@@ -1,5 +1,6 @@
 //! The task of one link on one node: connects the scheduler to the metadata, the clock, the logs and its jobs.
 
+use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use chronik_meta::{Image, Link};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::assignment::LinkAssignment;
+use super::assignment::{AwaitedPartitions, LinkAssignment};
 use super::executor::MirrorExecutor;
 use super::job::MirrorEvent;
 use super::logs::HostedMirrorLogs;
@@ -40,7 +41,11 @@ impl MirrorDriver {
     }
 
     /// Runs until the link is deleted, and returns its id.
-    pub(super) async fn run(mut self, mut images: watch::Receiver<Arc<Image>>) -> Uuid {
+    pub(super) async fn run(
+        mut self,
+        mut images: watch::Receiver<Arc<Image>>,
+        mut awaited: watch::Receiver<BTreeMap<Uuid, AwaitedPartitions>>,
+    ) -> Uuid {
         'images: loop {
             let image = images.borrow_and_update().clone();
             let Some(executor) = self.follow(&image) else { break };
@@ -52,6 +57,14 @@ impl MirrorDriver {
                         Ok(()) => break,
                         Err(_) => break 'images,
                     },
+                    Ok(()) = awaited.changed() => {
+                        let keys = awaited.borrow_and_update().get(&self.link.id).cloned().unwrap_or_default();
+                        if mem::replace(&mut self.scheduler.awaited, keys) != self.scheduler.awaited
+                            && self.link.settings.paused
+                        {
+                            break;
+                        }
+                    }
                     Some(Ok(event)) = self.jobs.join_next() => self.on_event(event),
                     () = tokio::time::sleep(delay) => {}
                 }
@@ -73,7 +86,7 @@ impl MirrorDriver {
         }
         let node = &self.context.node;
         let origin = node.wall_ms().saturating_sub_unsigned(node.now_ms());
-        let mut assigned = LinkAssignment::of(image, link, node.id, origin);
+        let mut assigned = LinkAssignment::of(image, link, node.id, origin, &self.scheduler.awaited);
         (self.unsealed, self.seal_ms) = (mem::take(&mut assigned.sealing), 0);
         self.scheduler.assign(assigned);
         Some(Arc::new(MirrorExecutor { context: self.context.clone(), link: link.clone() }))

@@ -29,6 +29,8 @@ pub(super) struct MirrorExecutor {
 struct ValidationResponses {
     starts: ByPartition<i64>,
     ends: ByPartition<i64>,
+    /// At the link's start time. They are read after `ends`, so that no record in between is omitted.
+    firsts: ByPartition<i64>,
     epoch_ends: ByPartition<SourceEpochEnd>,
     /// Of the topics that lag. They may have changed during a pause or an outage.
     configs: ByName<BTreeMap<String, SourceConfig>>,
@@ -68,6 +70,14 @@ impl MirrorExecutor {
             MirrorJob::Validate { metadata, queries } => Box::pin(self.validate(metadata, queries)).await,
             MirrorJob::Ends { metadata, partitions } => Box::pin(self.ends(metadata, partitions)).await,
             MirrorJob::Commit(changes) => Box::pin(self.commit(changes)).await,
+            MirrorJob::Record(partitions) => {
+                if let Err(error) =
+                    Box::pin(self.context.commit(LinkCommand::RecordCopies { partitions })).await
+                {
+                    tracing::debug!(link = &*self.link.name, %error, "failed to record the first copies of partitions");
+                }
+                MirrorEvent::Recorded
+            }
             MirrorJob::Fetch(mut fetch) => {
                 self.context.replicas.mirror_writer().ready().await;
                 if fetch.lane.is_backfill {
@@ -148,6 +158,11 @@ impl MirrorExecutor {
             let has_responded = responses.starts.values().any(Result::is_ok);
             if has_responded {
                 responses.ends = source.offsets(&metadata, &names, OffsetBound::End).await;
+                if let Some(start_ms) = queries.iter().find_map(|query| query.validation.start_ms) {
+                    let empty = queries.iter().filter(|query| query.validation.start_ms.is_some());
+                    let empty = Vec::from_iter(empty.map(|query| query.name.clone()));
+                    responses.firsts = source.offsets(&metadata, &empty, OffsetBound::Time(start_ms)).await;
+                }
                 responses.epoch_ends = source.epoch_ends(&metadata, &epochs).await;
                 responses.configs = source.topic_configs(&responses.lagging_topics(&queries)).await;
             }
@@ -167,6 +182,12 @@ impl MirrorExecutor {
     ) -> Result<ValidationFindings, MirrorSetback> {
         let start = responses.starts.remove(&query.name).ok_or(MirrorSetback::Revalidate)??;
         let end = responses.ends.remove(&query.name).ok_or(MirrorSetback::Revalidate)??;
+        let start = match query.validation.start_ms {
+            Some(_) => {
+                responses.firsts.remove(&query.name).ok_or(MirrorSetback::Revalidate)??.min(end).max(start)
+            }
+            None => start,
+        };
         let epoch_end = match responses.epoch_ends.remove(&query.name) {
             // Before Kafka 2.3, the query needs a broker's permissions.
             Some(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => None,

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use chronik_base::TopicPartition;
+use chronik_base::{TopicId, TopicPartition};
 use chronik_log::PartitionKey;
+use chronik_meta::FirstCopy;
 use chronik_partitions::{MirrorPosition, MirrorWriteError};
 
 use super::lane::LaneFetch;
@@ -51,6 +52,7 @@ pub(super) enum MirrorJob {
         partitions: Vec<(MirrorTicket, TopicPartition)>,
     },
     Commit(Vec<(MirrorTicket, MirrorCommit)>),
+    Record(Vec<(TopicId, i32, FirstCopy)>),
     Fetch(LaneFetch),
 }
 
@@ -70,6 +72,8 @@ pub(super) enum MirrorEvent {
     },
     /// With the error of each change that failed.
     Committed(Vec<(MirrorTicket, Option<String>)>),
+    /// The next assignment shows whether it has succeeded.
+    Recorded,
     Fetched {
         fetch: LaneFetch,
         sent_ms: u64,

@@ -4,6 +4,8 @@
 //! or slow reads do not delay new records.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_base::{Capacity, NodeId};
 use chronik_log::PartitionKey;
@@ -22,6 +24,8 @@ const INTERVAL_MS: u64 = 2;
 pub(super) const IDLE_INTERVAL_MS: u64 = 10;
 /// How often idle partitions learn that they are still caught up.
 const CONFIRM_INTERVAL_MS: u64 = 1_000;
+/// A quota's delay up to this one does not hold forwarded writes back. A backfill causes such delays all the time.
+const QUOTA_CREDIT_MS: u64 = 1_000;
 /// A response that is this late may be empty because a read timed out. Chronik waits at least 2 s for one.
 const LATE_MS: u64 = 1_500;
 
@@ -99,6 +103,10 @@ pub(super) struct FetchLane {
     pub(super) due_ms: u64,
     pub(super) started_ms: u64,
     confirmed_ms: u64,
+    /// The end of the delay that a quota at the source has demanded.
+    quota_ms: u64,
+    /// Until this time, no write is forwarded to its partitions.
+    pub(super) resume_ms: Arc<AtomicU64>,
 }
 
 impl FetchLane {
@@ -106,6 +114,12 @@ impl FetchLane {
         self.is_fetching
             || !self.dirty.is_empty()
             || self.client.as_ref().is_some_and(|client| !client.session.is_empty())
+    }
+
+    /// Tells forwarding when the link's throttle and the source's quota allow a fetch.
+    pub(super) fn publish_delay(&self, throttle_ms: u64) {
+        self.resume_ms
+            .store(throttle_ms.max(self.quota_ms.saturating_sub(QUOTA_CREDIT_MS)), Ordering::Relaxed);
     }
 
     /// Returns `None` if no partition is ready.
@@ -136,6 +150,7 @@ impl FetchLane {
             self.confirmed_ms = self.started_ms;
         }
         let interval_ms = if response.bytes > 0 { INTERVAL_MS } else { IDLE_INTERVAL_MS };
-        self.due_ms = (self.started_ms + interval_ms).max(now_ms + response.throttle_ms);
+        self.quota_ms = now_ms + response.throttle_ms;
+        self.due_ms = (self.started_ms + interval_ms).max(self.quota_ms);
     }
 }

@@ -31,6 +31,10 @@ impl MirrorLogs for HostedMirrorLogs {
         let partition = hosted(&self.replicas, key).ok_or(MirrorWriteError::Fenced)?;
         let writer = self.replicas.mirror_writer();
         self.has_written = true;
+        if let Some(skipped) = &write.skipped {
+            // First, so that no transaction continues across markers that were skipped.
+            writer.follow_log_start(&partition, write.leader_epoch, skipped.start)?;
+        }
         if !write.batches.is_empty() {
             writer.append(&partition, write.leader_epoch, &write.batches)?;
         }

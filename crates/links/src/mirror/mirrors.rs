@@ -1,6 +1,6 @@
 //! The interface of mirroring: starts a driver for each link, and reports on its partitions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_base::Uuid;
@@ -9,6 +9,7 @@ use chronik_partitions::Partition;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::assignment::AwaitedPartitions;
 use super::driver::MirrorDriver;
 use super::logs::position_of;
 use super::progress::ProgressTable;
@@ -19,6 +20,8 @@ use crate::report::MirrorReport;
 pub(crate) struct Mirrors {
     context: Arc<LinkContext>,
     images: watch::Sender<Arc<Image>>,
+    /// By link.
+    awaited: watch::Sender<BTreeMap<Uuid, AwaitedPartitions>>,
     table: ProgressTable,
 }
 
@@ -27,6 +30,7 @@ impl Mirrors {
         Arc::new(Self {
             context: context.clone(),
             images: watch::Sender::new(Arc::default()),
+            awaited: watch::Sender::default(),
             table: Arc::default(),
         })
     }
@@ -40,7 +44,7 @@ impl Mirrors {
             for link in image.links() {
                 if running.insert(link.id) {
                     let driver = MirrorDriver::new(self.context.clone(), self.table.clone(), link.clone());
-                    drivers.spawn(driver.run(images.clone()));
+                    drivers.spawn(driver.run(images.clone(), self.awaited.subscribe()));
                 }
             }
             tokio::select! {
@@ -56,6 +60,14 @@ impl Mirrors {
     /// Hands over an image that the replicas have applied. It needs no runtime.
     pub(crate) fn follow(&self, image: &Arc<Image>) {
         self.images.send_replace(image.clone());
+    }
+
+    /// Replaces the partitions that a link's forwarded writes wait for.
+    pub(crate) fn set_awaited(&self, link: Uuid, partitions: AwaitedPartitions) {
+        self.awaited.send_modify(|by_link| match partitions.is_empty() {
+            true => drop(by_link.remove(&link)),
+            false => drop(by_link.insert(link, partitions)),
+        });
     }
 
     /// Returns `None` unless this node leads the partition, and its topic is a mirror.

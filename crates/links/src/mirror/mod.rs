@@ -26,6 +26,7 @@ mod tests;
 mod throttle;
 mod validation;
 
+pub(crate) use assignment::AwaitedPartitions;
 pub(crate) use mirrors::Mirrors;
 pub use response::{MirrorFetch, MirrorTarget};
 pub use session::{MirrorResponse, MirrorSession};

@@ -4,8 +4,12 @@
 //! fetches. Every error, reconnect or leader change on either side begins a new *generation*, which repeats these steps.
 //! Results for an earlier generation are ignored.
 
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
 use chronik_base::{Backoff, NodeId, TopicPartition};
-use chronik_meta::{MirrorStopCause, leader_epoch_above};
+use chronik_meta::{FirstCopy, MirrorStopCause, leader_epoch_above};
 use chronik_partitions::{MirrorPosition, MirrorWriteError, SourceBatches};
 
 use super::assignment::MirrorAssignment;
@@ -54,6 +58,8 @@ pub(super) struct MirrorWrite {
     pub(super) leader_epoch: i32,
     pub(super) batches: SourceBatches,
     pub(super) log_start: Option<i64>,
+    /// The offsets between the log's end and the batches, which the source has deleted.
+    pub(super) skipped: Option<Range<i64>>,
     source_end: i64,
 }
 
@@ -61,7 +67,7 @@ pub(super) struct MirrorWrite {
 #[derive(Default)]
 struct GenerationState {
     route: Option<SourcePartition>,
-    /// Where an empty mirror begins.
+    /// Where a first copy continues, if that is beyond the log's end.
     first_offset: i64,
     /// From the validation, until the mirror has caught up. The metadata may not have this value yet.
     delete_retention_ms: Option<i64>,
@@ -88,6 +94,8 @@ pub(super) struct PartitionMirror {
     source_epoch: i32,
     /// `None` before the first validation.
     is_backfill: Option<bool>,
+    /// What this leader knows, and the metadata may not have yet.
+    first_copy: FirstCopy,
     /// When this leader requested the mirror's first batches.
     first_fetch_ms: Option<u64>,
     backoff: Backoff,
@@ -110,6 +118,7 @@ impl PartitionMirror {
             current: GenerationState::default(),
             source_epoch: -1,
             is_backfill: None,
+            first_copy: FirstCopy::default(),
             first_fetch_ms: None,
             backoff: BACKOFF,
             corrupt_fetches: 0,
@@ -147,6 +156,20 @@ impl PartitionMirror {
         Some(FetchLaneId { broker, has_topic_ids: self.has_topic_id(), is_backfill: self.is_backfill? })
     }
 
+    /// See [`super::progress::MirrorProgress::resume_ms`].
+    pub(super) fn set_resume_time(&self, resume_ms: Option<Arc<AtomicU64>>) {
+        self.progress.lock().resume_ms = resume_ms;
+    }
+
+    fn first_copy(&self) -> Option<FirstCopy> {
+        self.assignment.first_copy.map(|recorded| recorded.merged(self.first_copy))
+    }
+
+    /// Returns the state of the first copy, if the metadata lacks it.
+    pub(super) fn unrecorded_copy(&self) -> Option<FirstCopy> {
+        self.first_copy().filter(|copy| Some(*copy) != self.assignment.first_copy)
+    }
+
     fn has_topic_id(&self) -> bool {
         !self.assignment.source_id.is_zero()
     }
@@ -154,6 +177,8 @@ impl PartitionMirror {
     pub(super) fn assign(&mut self, assignment: MirrorAssignment) {
         let identity = |one: &MirrorAssignment| (one.leader_epoch, one.source_id, one.is_running);
         let has_changed = identity(&assignment) != identity(&self.assignment);
+        // After a stop, the metadata decides whether a new copy starts.
+        self.first_copy.has_caught_up &= !assignment.is_stopped;
         self.assignment = assignment;
         if has_changed {
             self.restart();
@@ -174,6 +199,7 @@ impl PartitionMirror {
 
     fn begin_generation(&mut self, phase: MirrorPhase) {
         self.generation += 1;
+        self.set_resume_time(None);
         (self.phase, self.current) = (phase, GenerationState::default());
     }
 
@@ -261,7 +287,10 @@ impl PartitionMirror {
             ));
         };
         self.current.route = Some(route);
+        let is_first_copy = self.first_copy().is_some_and(|copy| !copy.has_caught_up);
         let validation = MirrorValidation {
+            is_first_copy,
+            start_ms: self.assignment.start_ms.filter(|_| is_first_copy && position.log_end == 0),
             position,
             has_topic_id: self.has_topic_id(),
             source_epoch: route.leader_epoch,
@@ -372,7 +401,8 @@ impl PartitionMirror {
         circumstances: FetchCircumstances,
         position: MirrorPosition,
     ) -> Result<Option<MirrorWrite>, MirrorSetback> {
-        let MirrorFetch { start, end, refetched, batches } = fetched;
+        let MirrorFetch { start: source_start, end, refetched, batches } = fetched;
+        let start = source_start.max(self.current.first_offset);
         // A generation always gets to append once, so that a slow throttle still makes progress.
         self.current.was_unwatched |= circumstances.is_by_name
             && self.current.has_progressed
@@ -404,15 +434,27 @@ impl PartitionMirror {
         }
         self.progress.lock().observe(end, circumstances.read_ms, &position);
         if batches.is_empty() && end > position.log_end && (is_gap || start == end) {
-            batches = self.gap(position.log_end, start, end)?;
+            batches = match source_start < start && start == end {
+                // The link's start time omits all records.
+                true => SourceBatches::gap(position.log_end, end, self.source_epoch)?,
+                false => self.gap(position.log_end, start, end)?,
+            };
         }
-        if position.log_end == 0 {
+        let skips = position.log_end > 0 && start > position.log_end && !batches.is_empty();
+        let skipped = skips.then_some(position.log_end..start);
+        if position.log_end == 0 || skips {
             self.first_fetch_ms = Some(circumstances.sent_ms);
         } else if start < position.log_end {
             self.check_tombstones(&batches, &position, circumstances.received_ms)?;
         }
         let log_start = (start > position.log_start).then_some(start);
-        Ok(Some(MirrorWrite { leader_epoch: position.leader_epoch, batches, log_start, source_end: end }))
+        Ok(Some(MirrorWrite {
+            leader_epoch: position.leader_epoch,
+            batches,
+            log_start,
+            skipped,
+            source_end: end,
+        }))
     }
 
     /// Returns whether the source is now known to have no batch from `offset` to `end`.
@@ -486,6 +528,10 @@ impl PartitionMirror {
             Err(_) => return Err(MirrorSetback::Revalidate),
         }
         let is_behind = write.batches.end_offset() < write.source_end;
+        self.first_copy.has_caught_up |= !is_behind;
+        if let Some((skipped, copy)) = write.skipped.as_ref().zip(self.first_copy()) {
+            self.first_copy.skipped = copy.skipped.saturating_add(skipped.end.abs_diff(skipped.start));
+        }
         self.choose_lane(is_behind, now_ms);
         if is_behind && write.batches.is_empty() {
             return Ok(());

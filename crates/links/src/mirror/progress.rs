@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_base::Timestamp;
 use chronik_base::sync::Mutex;
@@ -40,6 +41,8 @@ pub(super) struct MirrorProgress {
     /// The transactions that this leader aborted, as producer id and first offset.
     aborted: Vec<(i64, i64)>,
     pub(super) problem: Option<String>,
+    /// While the partition is fetched, the time until which its lane is throttled.
+    pub(super) resume_ms: Option<Arc<AtomicU64>>,
 }
 
 impl MirrorProgress {
@@ -100,6 +103,8 @@ impl MirrorProgress {
             last_timestamp: self.last_timestamp,
             direct_write_age_ms: self.grown_ms.map(age),
             watched_ms: self.first.map(|first| if first.end == 0 { u64::MAX } else { age(first.at_ms) }),
+            is_busy: !position.is_ready || self.resume_ms.is_none(),
+            is_throttled: self.resume_ms.as_ref().is_some_and(|at_ms| now_ms < at_ms.load(Ordering::Relaxed)),
             transactions: self.aborted.clone(),
             sealed_end: position.sealed_end,
             problem: self.problem.clone(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use chronik_base::{LogLimiter, NodeId};
 use chronik_log::PartitionKey;
 
-use super::assignment::LinkAssignment;
+use super::assignment::{AwaitedPartitions, LinkAssignment};
 use super::job::{MirrorCommit, MirrorEvent, MirrorJob, MirrorLogs, MirrorTicket, ValidationQuery};
 use super::lane::{FetchLane, FetchLaneId, IDLE_INTERVAL_MS, LaneFetch};
 use super::partition::{MirrorPreparation, PartitionMirror};
@@ -26,6 +26,8 @@ const POLL_MS: u64 = 500;
 const BACKFILL_POLL_MS: u64 = 100;
 /// Leaves most of the source's memory budget to the tail.
 const BACKFILLS_MAX: usize = 4;
+/// The time between two records of first copies.
+const RECORD_MS: u64 = 250;
 const COMMIT_PARTITIONS_MAX: usize = 1_000;
 
 pub(super) struct MirrorScheduler {
@@ -33,7 +35,10 @@ pub(super) struct MirrorScheduler {
     partitions: BTreeMap<PartitionKey, PartitionMirror>,
     lanes: BTreeMap<FetchLaneId, FetchLane>,
     throttle: MirrorThrottle,
+    pub(super) awaited: AwaitedPartitions,
     jobs: Vec<MirrorJob>,
+    /// When to look for first copies that the metadata lacks; `None` while they are being recorded.
+    record_ms: Option<u64>,
     /// No partition's wait ends earlier.
     prepare_ms: u64,
     refresh_ms: u64,
@@ -47,7 +52,9 @@ impl MirrorScheduler {
             partitions: BTreeMap::new(),
             lanes: BTreeMap::new(),
             throttle: MirrorThrottle::default(),
+            awaited: AwaitedPartitions::new(),
             jobs: Vec::new(),
+            record_ms: Some(u64::MAX),
             prepare_ms: 0,
             refresh_ms: 0,
             warnings: LogLimiter::with_burst(1),
@@ -84,6 +91,7 @@ impl MirrorScheduler {
     pub(super) fn restart(&mut self) {
         self.lanes.clear();
         self.jobs.clear();
+        self.record_ms = Some(0);
         self.partitions.values_mut().for_each(PartitionMirror::restart);
         self.prepare_ms = 0;
     }
@@ -113,8 +121,12 @@ impl MirrorScheduler {
             mirror.on_setback(setback.clone(), now_ms);
         }
         self.prepare_ms = self.prepare_ms.min(mirror.due_ms().unwrap_or(u64::MAX));
+        if self.record_ms == Some(u64::MAX) && mirror.unrecorded_copy().is_some() {
+            self.record_ms = Some(now_ms);
+        }
         let after = mirror.lane();
         if before != after {
+            mirror.set_resume_time(after.map(|id| self.lanes.entry(id).or_default().resume_ms.clone()));
             self.mark_dirty(key, before);
             self.mark_dirty(key, after);
         }
@@ -129,6 +141,10 @@ impl MirrorScheduler {
         if now_ms >= self.refresh_ms {
             self.refresh(now_ms);
         }
+        if self.record_ms.is_some_and(|due_ms| due_ms <= now_ms) {
+            self.record_copies();
+        }
+        self.lanes.iter().for_each(|(id, lane)| lane.publish_delay(self.throttle.forward_ms(id.is_backfill)));
         while let Some((_, _, lane)) = self.next_lane().filter(|(due_ms, ..)| *due_ms <= now_ms) {
             self.start_fetch(lane, logs, now_ms);
         }
@@ -137,18 +153,23 @@ impl MirrorScheduler {
 
     /// Returns when to poll again, unless an event or an assignment comes first.
     pub(super) fn due_ms(&self) -> u64 {
-        self.next_lane().map_or(u64::MAX, |(due_ms, ..)| due_ms).min(self.prepare_ms).min(self.refresh_ms)
+        let timers = self.prepare_ms.min(self.refresh_ms).min(self.record_ms.unwrap_or(u64::MAX));
+        self.next_lane().map_or(u64::MAX, |(due_ms, ..)| due_ms).min(timers)
     }
 
     /// Returns the lane that is due first, with that time and the time of its last fetch, which breaks ties.
     fn next_lane(&self) -> Option<(u64, u64, FetchLaneId)> {
         let backfills = self.lanes.iter().filter(|(id, lane)| id.is_backfill && lane.is_fetching).count();
+        let awaited =
+            BTreeSet::from_iter(self.awaited.iter().filter_map(|key| self.partitions.get(key)?.lane()));
+        let throttle_ms =
+            |id: &FetchLaneId| if awaited.contains(id) { 0 } else { self.throttle.due_ms(id.is_backfill) };
         self.lanes
             .iter()
             .filter(|(id, lane)| {
                 !lane.is_fetching && lane.is_used() && (!id.is_backfill || backfills < BACKFILLS_MAX)
             })
-            .map(|(id, lane)| (lane.due_ms.max(self.throttle.due_ms(id.is_backfill)), lane.started_ms, *id))
+            .map(|(id, lane)| (lane.due_ms.max(throttle_ms(id)), lane.started_ms, *id))
             .min()
     }
 
@@ -172,6 +193,16 @@ impl MirrorScheduler {
         }
         self.request_metadata(tickets);
         self.commit(&stops);
+    }
+
+    fn record_copies(&mut self) {
+        let unrecorded = self
+            .partitions
+            .iter()
+            .filter_map(|(key, mirror)| Some((key.topic_id, key.partition, mirror.unrecorded_copy()?)));
+        let unrecorded = Vec::from_iter(unrecorded.take(COMMIT_PARTITIONS_MAX));
+        self.record_ms = unrecorded.is_empty().then_some(u64::MAX);
+        self.jobs.extend((!unrecorded.is_empty()).then_some(MirrorJob::Record(unrecorded)));
     }
 
     fn refresh(&mut self, now_ms: u64) {
@@ -282,6 +313,7 @@ impl MirrorScheduler {
                     self.step::<()>(ticket, now_ms, |mirror| Err(mirror.on_commit(error)));
                 }
             }
+            MirrorEvent::Recorded => self.record_ms = Some(now_ms + RECORD_MS),
             // A proxy may have switched to another broker, whose topics have the same names.
             MirrorEvent::Fetched { fetch, result: Ok(response), .. }
                 if response.has_lost_session && response.is_by_name =>

@@ -33,6 +33,11 @@ impl MirrorThrottle {
         (self.paid_us / 1_000).saturating_sub(if is_backfill { 0 } else { TAIL_CREDIT_MS })
     }
 
+    /// Returns when a write may be forwarded. Its fetch ignores the throttle, so it must not include a backfill.
+    pub(super) fn forward_ms(&self, is_backfill: bool) -> u64 {
+        if is_backfill && self.bytes_per_second.is_some() { u64::MAX } else { self.due_ms(false) }
+    }
+
     /// Returns the size limit of a response.
     pub(super) fn bytes_max(&self) -> i32 {
         let bytes = self.bytes_per_second.and_then(|rate| i32::try_from(rate / FETCHES_PER_SECOND).ok());

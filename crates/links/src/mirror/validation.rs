@@ -4,6 +4,7 @@
 //! reuses both after a restore from a backup, so the mirror's last batch is also fetched again and compared.
 //! A low high watermark alone is normal after an election.
 
+use chronik_base::Timestamp;
 use chronik_meta::MirrorStopCause;
 use chronik_partitions::{MirrorPosition, SourceBatchError, SourceBatchFault};
 use chronik_records::BatchHeader;
@@ -59,12 +60,16 @@ pub(super) struct MirrorValidation {
     /// Whether a higher one was seen before.
     pub(super) is_outdated: bool,
     pub(super) was_caught_up: bool,
+    /// Whether it skips what the source has deleted.
+    pub(super) is_first_copy: bool,
+    /// The time at which the copy starts, if it has no records yet.
+    pub(super) start_ms: Option<Timestamp>,
 }
 
 /// The results of a validation's queries.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ValidationFindings {
-    /// The source's log start offset.
+    /// The source's log start offset, or its offset at [`MirrorValidation::start_ms`].
     pub(super) start: i64,
     /// The source's high watermark.
     pub(super) end: i64,
@@ -92,8 +97,8 @@ impl MirrorValidation {
     pub(super) fn judge(&self, found: &ValidationFindings) -> Result<Option<BatchComparison>, MirrorSetback> {
         let log_end = self.position.log_end;
         if found.start > log_end {
-            // A first copy begins wherever the source does.
-            if log_end == 0 && !self.was_caught_up {
+            // A first copy continues wherever the source starts.
+            if self.is_first_copy || (log_end == 0 && !self.was_caught_up) {
                 return Ok(None);
             }
             return Err(MirrorSetback::Stop((MirrorStopCause::RetentionOvertook, Some(found.start))));

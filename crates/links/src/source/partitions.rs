@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_base::{ErrorCode, NodeId, TopicPartition};
+use chronik_base::{ErrorCode, NodeId, Timestamp, TopicPartition};
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, ProducerState, TopicRequest,
@@ -34,6 +34,8 @@ pub enum OffsetBound {
     End,
     /// The last stable offset, where the oldest open transaction starts.
     Stable,
+    /// The first record from this time on, or `i64::MAX` if there is none.
+    Time(Timestamp),
 }
 
 /// Where a leader epoch ends at the source (KIP-320).
@@ -69,7 +71,17 @@ impl Source {
         bound: OffsetBound,
     ) -> ByPartition<i64> {
         let routes = leaders(metadata, partitions);
-        self.query(&ListOffsetsQuery { metadata, bound }, routes).await
+        let mut offsets = self.query(&ListOffsetsQuery { metadata, bound }, routes).await;
+        for (key, found) in &mut offsets {
+            match (&found, bound) {
+                (Ok(-1), OffsetBound::Time(_)) => *found = Ok(i64::MAX),
+                (Ok(offset @ ..0), _) => {
+                    *found = Err(SourceError::invalid(format!("{key} has the offset {offset}")))
+                }
+                _ => {}
+            }
+        }
+        offsets
     }
 
     /// Returns where the given leader epoch of each partition ends. Kafka 2.1 and 2.2 require ClusterAction.
@@ -143,10 +155,10 @@ impl BatchQuery for ListOffsetsQuery<'_> {
         let partition = |key: &TopicPartition| ListOffsetsPartition {
             partition_index: key.partition,
             current_leader_epoch: current_epoch(self.metadata, key),
-            timestamp: if self.bound == OffsetBound::Start {
-                chronik_client::EARLIEST
-            } else {
-                chronik_client::LATEST
+            timestamp: match self.bound {
+                OffsetBound::Start => chronik_client::EARLIEST,
+                OffsetBound::End | OffsetBound::Stable => chronik_client::LATEST,
+                OffsetBound::Time(time_ms) => time_ms,
             },
         };
         ListOffsetsRequest {
@@ -163,9 +175,6 @@ impl BatchQuery for ListOffsetsQuery<'_> {
             for found in topic.partitions {
                 batch.set(TopicPartition::new(Arc::clone(&name), found.partition_index), |key| {
                     SourceError::check(found.error_code, None, format_args!("offsets of {key}"))?;
-                    if found.offset < 0 {
-                        return Err(SourceError::invalid(format!("{key} has the offset {}", found.offset)));
-                    }
                     Ok(found.offset)
                 });
             }

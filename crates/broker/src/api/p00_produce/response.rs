@@ -49,7 +49,11 @@ impl PendingResponse {
         if self.wait.finish_submitting() && !is_forwarded {
             return Outcome::Ready(self.complete(connection));
         }
-        let is_congested = self.late.forwarded.iter().any(|(_, write)| write.is_congested);
+        let is_congested = self
+            .late
+            .forwarded
+            .iter()
+            .any(|(_, write)| write.is_congested && (self.acks == Acks::None || !write.is_delayed));
         // Waiting for the leader's own write, or for a link's source, is not an acknowledgement wait.
         let ack_wait = (self.acks == Acks::All && !is_forwarded).then(Instant::now);
         let connection = connection.clone();

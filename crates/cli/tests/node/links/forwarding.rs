@@ -32,6 +32,24 @@ fn pipelined_writes_keep_their_order_with_any_acks() {
 }
 
 #[test]
+fn a_throttle_slows_a_producer_down_without_duplicates() {
+    let Clusters { source, target } = &Clusters::new().linked();
+    target.ok("link alter old --forward-writes --throttle 100KiB");
+    let mut config = ClientConfig::new();
+    // With this timeout, the throttle outlasts several attempts.
+    config
+        .set("bootstrap.servers", target.servers())
+        .set("request.timeout.ms", "4000")
+        .set("batch.size", "200000");
+    let producer: BaseProducer = config.create().unwrap();
+    for number in 0..800 {
+        producer.send(BaseRecord::<str, str>::to("orders").payload(&format!("{number:1000}"))).unwrap();
+    }
+    producer.flush(TIMEOUT).unwrap();
+    assert_eq!([source, target].map(|fleet| fleet.ok("consume orders").lines().count()), [803; 2]);
+}
+
+#[test]
 fn auto_creation_leaves_the_names_of_the_source_free() {
     let clusters = Clusters::new().linked();
     let Clusters { source, target } = &clusters;

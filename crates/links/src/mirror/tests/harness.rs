@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::{Chunk, ErrorCode, TopicId};
 use chronik_log::PartitionKey;
+use chronik_meta::FirstCopy;
 use chronik_partitions::{MirrorPosition, MirrorWriteError};
 use chronik_protocol::messages::fetch::{
     FetchPartition, FetchResponse, FetchableTopicResponse, PartitionData,
@@ -163,7 +164,7 @@ pub(super) struct MirrorHarness {
     pub(super) local: Vec<FakeMirrorLog>,
     pub(super) bytes_per_second: Option<u64>,
     pub(super) requests: usize,
-    scheduler: MirrorScheduler,
+    pub(super) scheduler: MirrorScheduler,
     table: ProgressTable,
     in_flight: Vec<MirrorEvent>,
     now_ms: u64,
@@ -177,6 +178,7 @@ impl MirrorHarness {
             source_id,
             leader_epoch: 10,
             is_running: true,
+            first_copy: Some(FirstCopy::default()),
             ..Default::default()
         };
         let table = ProgressTable::default();
@@ -296,6 +298,12 @@ impl MirrorHarness {
                 }
                 MirrorEvent::Committed(changes.into_iter().map(|(ticket, _)| (ticket, None)).collect())
             }
+            MirrorJob::Record(copies) => {
+                for (_, index, copy) in copies {
+                    self.local[index as usize].assignment.first_copy = Some(copy);
+                }
+                MirrorEvent::Recorded
+            }
             MirrorJob::Fetch(fetch) => self.fetch(fetch),
         }
     }
@@ -318,7 +326,8 @@ impl MirrorHarness {
         let last_batch = local.headers.last().filter(|_| query.validation.needs_last_batch()).copied();
         ValidationFindings {
             delete_retention_ms: source.delete_retention_ms.filter(|_| local.end() < source.end),
-            start: source.start,
+            // The time of a record is its offset.
+            start: source.start.max(query.validation.start_ms.unwrap_or(0).min(source.end)),
             end: source.end - source.uncommitted,
             epoch_end,
             last_batch,

@@ -3,11 +3,12 @@
 use std::mem;
 
 use chronik_base::Uuid;
+use chronik_meta::FirstCopy;
 use chronik_meta::MirrorStopCause::{
     DifferentCluster, InvalidBatch, MissedTombstones, OldFormat, Recreated, RetentionOvertook, Truncated,
 };
 
-use super::harness::{FakeSourceLog, MirrorHarness, STEP_MS, batch};
+use super::harness::{FakeSourceLog, MirrorHarness, STEP_MS, batch, key};
 use crate::source::{SourceError, SourceErrorKind};
 use crate::testing::SOURCE_ORDERS;
 
@@ -58,6 +59,59 @@ fn retention_that_overtakes_the_mirror_is_not_skipped() {
         assert_eq!((link.local[0].start, link.report().source_end), (0, Some(30)));
         assert_eq!(link.local[1].stop, Some((RetentionOvertook, Some(5))));
     }
+}
+
+#[test]
+fn a_first_copy_skips_what_retention_deletes_first() {
+    for id in [SOURCE_ORDERS, Uuid::ZERO] {
+        for (start, changes_leader) in [(400, false), (400, true), (500, false)] {
+            let mut link = MirrorHarness::new(id);
+            link.bytes_per_second = Some(100);
+            link.source[0].write(100);
+            let (mirrored, _) = link.run(500);
+            assert!((1..400).contains(&mirrored));
+            (link.source[0].start, link.bytes_per_second) = (start, None);
+            if changes_leader {
+                link.change_leader();
+            }
+            assert_eq!((link.run(2_000), link.local[0].start), ((500, None), start));
+            let skipped = (start - mirrored) as u64;
+            assert_eq!(link.local[0].assignment.first_copy, Some(FirstCopy { has_caught_up: true, skipped }));
+
+            link.change_leader();
+            link.source[0].write(2);
+            link.source[0].start = 505;
+            assert_eq!(link.run(500), (500, Some((RetentionOvertook, Some(505)))));
+        }
+    }
+}
+
+#[test]
+fn a_start_time_applies_only_to_the_first_records() {
+    for (start_ms, start) in [(10, 10), (99, 20)] {
+        let mut link = MirrorHarness::new(SOURCE_ORDERS);
+        link.source[0].write(2);
+        link.source[0].elect(10);
+        link.source[0].write(2);
+        link.local[0].assignment.start_ms = Some(start_ms);
+        assert_eq!((link.run(1_000), link.local[0].start), ((20, None), start));
+        link.change_leader();
+        link.source[0].write(1);
+        assert_eq!((link.run(1_000), link.local[0].start), ((25, None), start));
+    }
+}
+
+#[test]
+fn the_throttle_delays_forwarding_but_not_its_confirmation() {
+    let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+    link.bytes_per_second = Some(1);
+    link.source[0].write(1);
+    assert!(!link.report().is_throttled && !link.report().is_busy);
+    assert_eq!(link.run(500), (25, None));
+    link.source[0].write(1);
+    assert!(link.run(500) == (25, None) && link.report().is_throttled);
+    link.scheduler.awaited.insert(key(0));
+    assert_eq!(link.run(100), (30, None));
 }
 
 #[test]
