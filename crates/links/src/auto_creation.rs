@@ -17,6 +17,22 @@ const SOURCE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Further names are treated as if the source had not responded.
 const NAMES_MAX: usize = 1_000;
 
+/// Returns whether an active link selects a name. Its source may get that topic later, from a client that has not moved.
+pub(crate) fn is_reserved(context: &LinkContext, log_line: &LogLimiter, name: &str) -> bool {
+    let (image, audit_topic) = (context.metadata.image(), context.settings.fixed.audit_topic.as_deref());
+    let link =
+        image.links().find(|link| would_mirror(&image, link, audit_topic, name) && is_active(&image, link));
+    if let Some(link) = link
+        && let Some(suppressed) = log_line.allow(context.node.now_ms())
+    {
+        tracing::warn!(
+            suppressed, link = %link.name, topic = name,
+            "not auto-creating a topic that a link selects; create it at the source, or explicitly in this cluster"
+        );
+    }
+    link.is_some()
+}
+
 pub(crate) async fn about_to_mirror(
     context: &LinkContext,
     log_line: &LogLimiter,

@@ -10,12 +10,12 @@ use chronik_context::node_calls::{JsonCall, json_payload};
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
 use chronik_status::{
-    CutoverRequest, CutoverResponse, LinkChanges, LinkCreateRequest, LinkDescription, LinkList, LinkNotice,
-    LinkPlan, LinkRecopyRequest, LinkStatus, LinkStatusRequest,
+    CutoverRequest, CutoverResponse, LinkChanges, LinkCreateRequest, LinkDeletion, LinkDescription, LinkList,
+    LinkNotice, LinkPlan, LinkRecopyRequest, LinkStatus, LinkStatusRequest,
 };
 
-use crate::admin::{cutover, inspect, lifecycle};
-use crate::auto_creation::about_to_mirror;
+use crate::admin::{cutover, inspect, lifecycle, recopy};
+use crate::auto_creation::{about_to_mirror, is_reserved};
 use crate::broker_api::SchemaSync;
 use crate::calls::LinkCall;
 use crate::context::LinkContext;
@@ -90,6 +90,11 @@ impl Links {
     /// or does not respond. It waits for the sources for up to 3 s.
     pub fn about_to_mirror<'a>(&'a self, names: &'a [&'a str]) -> BorrowingFuture<'a, BTreeSet<String>> {
         Box::pin(about_to_mirror(&self.context, &self.auto_creation_log, names))
+    }
+
+    /// Returns whether a client must not auto-create a topic, because a link that still mirrors selects its name.
+    pub fn reserves(&self, name: &str) -> bool {
+        is_reserved(&self.context, &self.auto_creation_log, name)
     }
 
     /// Responds to a call from another node.

@@ -175,10 +175,11 @@ impl Administration {
         checked.collect()
     }
 
-    /// Auto-creates topics with the node's defaults. A topic that is rejected, or that a link is about to mirror,
-    /// is reported to the client as missing.
+    /// Auto-creates topics with the node's defaults. A topic that is rejected, or that a link may mirror, is
+    /// reported to the client as missing.
     #[must_use]
     pub(crate) async fn create_missing_topics(&self, mut names: Vec<Str>) -> AutoCreation {
+        names.retain(|name| !self.links.get().is_some_and(|links| links.reserves(name)));
         let requested: Vec<&str> = names.iter().map(|name| &**name).collect();
         let mirrors = self.about_to_mirror(&requested).await;
         names.retain(|name| !mirrors.contains(&**name));

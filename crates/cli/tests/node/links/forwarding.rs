@@ -53,10 +53,11 @@ fn a_throttle_slows_a_producer_down_without_duplicates() {
 fn auto_creation_leaves_the_names_of_the_source_free() {
     let clusters = Clusters::new().linked();
     let Clusters { source, target } = &clusters;
-    target.ok("link pause old");
-    source.produce("late", "theirs\n");
     let producer: BaseProducer =
         ClientConfig::new().set("bootstrap.servers", target.servers()).create().unwrap();
+    producer.client().fetch_metadata(Some("late"), TIMEOUT).unwrap();
+    target.ok("link pause old");
+    source.produce("late", "theirs\n");
     producer.client().fetch_metadata(Some("late"), TIMEOUT).unwrap();
     target.produce("local", "ours\n");
     target.ok("link resume old");
