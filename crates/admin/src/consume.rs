@@ -3,7 +3,7 @@
 mod args;
 mod bound;
 mod exec;
-mod format;
+pub(crate) mod format;
 mod group;
 mod losses;
 mod omissions;

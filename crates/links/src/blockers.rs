@@ -1,13 +1,13 @@
 //! Why a partition or a topic cannot be promoted, with the remedy.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use chronik_meta::{Image, Link, MirrorStop, MirrorStopCause, Topic, glob_matches};
 use chronik_status::{ActiveSourceGroup, LinkNotice, count, duration, names};
 
 use crate::context::MirrorTopic;
 use crate::report::MirrorReport;
-use crate::sync::COMMIT_QUIET_MS;
 
 /// What keeps a partition from being promoted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,15 +86,30 @@ pub(crate) fn check_mirroring<'a>(
     report.problem.as_deref().map_or(Ok(report), |problem| Err(PartitionBlocker::Failing(problem)))
 }
 
+/// For this long after a direct write, its producer is assumed to be running.
+pub(crate) const PRODUCER_QUIET_MS: u64 = 10_000;
+/// The pause in direct writes that a drain needs.
+pub(crate) const DRAIN_QUIET_MS: u64 = 2_000;
+
+/// Returns why a producer may have written directly to the source within `quiet_ms`.
+pub(crate) fn recent_write(report: &MirrorReport, quiet_ms: u64) -> Option<PartitionBlocker<'static>> {
+    match (report.direct_write_age_ms, report.watched_ms) {
+        (Some(age_ms), _) if age_ms < quiet_ms => Some(PartitionBlocker::Written { age_ms }),
+        (_, Some(watched_ms)) if watched_ms < quiet_ms => {
+            Some(PartitionBlocker::Unwatched { watched_ms, quiet_ms })
+        }
+        _ => None,
+    }
+}
+
 /// Checks that no producer has written directly to the source for `quiet_ms`.
 pub(crate) fn check_quiet(report: &MirrorReport, quiet_ms: u64) -> Result<(), PartitionBlocker<'static>> {
-    match (report.direct_write_age_ms, report.watched_ms) {
-        (Some(age_ms), _) if age_ms < quiet_ms => Err(PartitionBlocker::Written { age_ms }),
-        (_, Some(watched_ms)) if watched_ms < quiet_ms => {
-            // An open transaction is known already, and may need an operator.
-            check_transactions(report).and(Err(PartitionBlocker::Unwatched { watched_ms, quiet_ms }))
+    match recent_write(report, quiet_ms) {
+        // An open transaction is known already, and may need an operator.
+        Some(unwatched @ PartitionBlocker::Unwatched { .. }) => {
+            check_transactions(report).and(Err(unwatched))
         }
-        _ => Ok(()),
+        written => written.map_or(Ok(()), Err),
     }
 }
 
@@ -120,11 +135,16 @@ pub(crate) fn paused_notice(link: &Link) -> Option<LinkNotice> {
     })
 }
 
-/// After its promotion, a topic that validates schemas would reject every record whose schema stayed at the source.
-pub(crate) fn schemas_notice(link: &Link, topic: &Topic) -> Option<LinkNotice> {
+/// Returns the config that makes a topic validate schemas.
+pub(crate) fn validation_config(topic: &Topic) -> Option<&'static str> {
     let is_on =
         |name: &&str| topic.configs.get(*name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
-    let config = ["schema.validation.value", "schema.validation.key"].into_iter().find(is_on)?;
+    ["schema.validation.value", "schema.validation.key"].into_iter().find(is_on)
+}
+
+/// After its promotion, a topic that validates schemas would reject every record whose schema stayed at the source.
+pub(crate) fn schemas_notice(link: &Link, topic: &Topic) -> Option<LinkNotice> {
+    let config = validation_config(topic)?;
     (!link.settings.syncs_schemas).then(|| {
         LinkNotice::new(
             format!("topic {} has {config}=true, but the link does not sync schemas", topic.name),
@@ -145,9 +165,11 @@ pub(crate) fn groups_notice<'a>(
     let subject = count(ids.len() as u64, "group still consumes", "groups still consume");
     let mut action =
         "move each group to this cluster as a whole, or promote with --allow-active-groups".to_owned();
-    if groups.iter().any(|group| group.members == 0) {
-        let quiet = duration(COMMIT_QUIET_MS);
-        action += &format!("; a group without members counts until its offsets have not changed for {quiet}");
+    if let Some(left_ms) = groups.iter().filter_map(|group| group.active_for_ms).max() {
+        action += &format!(
+            "; a group without members counts for another {} unless it commits again",
+            duration(left_ms)
+        );
     }
     (!ids.is_empty())
         .then(|| LinkNotice::new(format!("{subject} at the source ({})", names(&ids, 0)), action))
@@ -180,6 +202,41 @@ pub(crate) fn hidden_groups_notice() -> LinkNotice {
     }
 }
 
+/// Returns whether a name matches one of `patterns`, if there are any.
+fn requested(patterns: &[String]) -> impl Fn(&str) -> bool {
+    let (wildcards, exact): (BTreeSet<&str>, BTreeSet<&str>) =
+        patterns.iter().map(|pattern| pattern.trim()).partition(|pattern| pattern.contains('*'));
+    move |name| {
+        patterns.is_empty()
+            || exact.contains(name)
+            || wildcards.iter().any(|pattern| glob_matches(pattern, name))
+    }
+}
+
+/// Describes those of `namesakes` that both clusters still have, and that match `patterns`, if there are any.
+pub(crate) fn namesakes_notice(
+    image: &Image,
+    link: &Link,
+    patterns: &[String],
+    namesakes: &BTreeSet<String>,
+) -> Option<LinkNotice> {
+    let is_requested = requested(patterns);
+    let is_other =
+        |topic: &Arc<Topic>| image.linked_topic(&topic.id).is_none_or(|linked| linked.link != link.id);
+    let found = namesakes.iter().filter(|name| {
+        image.topic(name).is_some_and(is_other) && link.settings.topics.matches(name) && is_requested(name)
+    });
+    let found = Vec::from_iter(found.cloned());
+    let subject = count(found.len() as u64, "topic exists", "topics exist");
+    (!found.is_empty()).then(|| {
+        LinkNotice::new(
+            format!("{subject} in both clusters, so the source's records are not mirrored ({})", names(&found, 0)),
+            "save any local records with `chronik consume`, and delete the local topic, which a mirror then replaces; \
+             or add it to the link's --exclude-topics",
+        )
+    })
+}
+
 /// Describes the topics in `causes` that should have a mirror but have none, and match `patterns`, if there are any.
 pub(crate) fn unmirrored_notice(
     image: &Image,
@@ -187,13 +244,7 @@ pub(crate) fn unmirrored_notice(
     patterns: &[String],
     causes: &BTreeMap<String, String>,
 ) -> Option<LinkNotice> {
-    let (wildcards, exact): (BTreeSet<&str>, BTreeSet<&str>) =
-        patterns.iter().map(|pattern| pattern.trim()).partition(|pattern| pattern.contains('*'));
-    let is_requested = |name: &str| {
-        patterns.is_empty()
-            || exact.contains(name)
-            || wildcards.iter().any(|pattern| glob_matches(pattern, name))
-    };
+    let is_requested = requested(patterns);
     let is_missing = |name: &str| {
         image.topic(name).is_none()
             && !link.deleted_topics.contains_key(name)
@@ -242,7 +293,9 @@ pub(crate) fn stop_notice(link: &str, topic: &str, partition: i32, stop: MirrorS
         ),
         MirrorStopCause::RetentionOvertook => (
             format!("the source deleted records before they were mirrored, and now starts later{there}"),
-            recopy,
+            format!(
+                "continue there with `chronik link recopy {link} --topics {topic} --partitions {partition}`"
+            ),
         ),
         MirrorStopCause::MissedTombstones => (
             "it lagged for longer than the source's delete.retention.ms, and may have missed tombstones"

@@ -170,7 +170,8 @@ impl Links {
         Box::pin(inspect::sync(&self.controller, name))
     }
 
-    /// Replaces mirror topics with empty ones, which the link fills again. Local config overrides stay.
+    /// Replaces mirror topics with empty ones, which the link fills again. Local config overrides stay. With
+    /// partitions, it continues only those, at the source's start.
     ///
     /// # Errors
     /// A topic is not being mirrored, or the source does not have it.
@@ -179,7 +180,7 @@ impl Links {
         name: &'a str,
         request: LinkRecopyRequest,
     ) -> BorrowingFuture<'a, Result<LinkPlan, LinkError>> {
-        Box::pin(lifecycle::recopy(&self.context, name, request))
+        Box::pin(recopy::recopy(&self.context, name, request))
     }
 
     /// Makes mirror topics writable once they have all of the source's records and offsets. It continues if the future
@@ -211,7 +212,10 @@ impl Links {
     ///
     /// # Errors
     /// The link is unknown, or still has mirror topics.
-    pub fn delete<'a>(&'a self, name: &'a str) -> BorrowingFuture<'a, Result<(), LinkError>> {
-        Box::pin(lifecycle::delete(&self.context, name))
+    pub fn delete<'a>(&'a self, name: &'a str) -> BorrowingFuture<'a, Result<LinkDeletion, LinkError>> {
+        Box::pin(async move {
+            let notices = lifecycle::delete(&self.controller, name).await?;
+            Ok(LinkDeletion { links: self.list().links, notices })
+        })
     }
 }

@@ -1,12 +1,15 @@
 //! What partition leaders and the controller know about a link. Times are ages, because the nodes' clocks differ.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::{TopicId, Uuid};
 use chronik_meta::{Image, Link, MirrorState};
-use chronik_status::{ActiveSourceGroup, LateWrites, LinkNotice, LinkSyncKind, LinkSyncStatus, names};
+use chronik_status::{
+    ActiveSourceGroup, LateWrites, LinkNotice, LinkSyncKind, LinkSyncStatus, duration, names,
+};
 use serde::{Deserialize, Serialize};
 
+use crate::blockers::{namesakes_notice, unmirrored_notice};
 use crate::source::printable;
 
 /// The syncs that find the source's groups.
@@ -83,15 +86,30 @@ pub(crate) struct ControllerReport {
     pub(crate) diverged_groups: BTreeMap<String, LinkNotice>,
     /// The groups that have been used here, and are further than at the source or have other configs, by id.
     pub(crate) differing_groups: BTreeMap<String, LinkNotice>,
+    /// The groups whose last sync has failed, by id.
+    pub(crate) failed_groups: BTreeMap<String, LinkNotice>,
     /// By topic name.
     pub(crate) late_writes: BTreeMap<String, LateWrites>,
     /// Why a mirror was not created, or its partitions or configs do not follow the source's, by topic name.
     pub(crate) topic_errors: BTreeMap<String, String>,
+    /// The source's topics that have records, and get no mirror because another topic here has their name.
+    pub(crate) namesakes: BTreeSet<String>,
 }
 
 impl ControllerReport {
     pub(crate) fn late_records(&self) -> u64 {
         self.late_writes.values().map(|writes| writes.records).fold(0, u64::saturating_add)
+    }
+
+    /// Describes the topics that match `patterns`, if there are any, and whose records stay at the source.
+    pub(crate) fn unmirrored_notices(
+        &self,
+        image: &Image,
+        link: &Link,
+        patterns: &[String],
+    ) -> Vec<LinkNotice> {
+        let missing = unmirrored_notice(image, link, patterns, &self.topic_errors);
+        missing.into_iter().chain(namesakes_notice(image, link, patterns, &self.namesakes)).collect()
     }
 
     /// Returns why a promotion of `topic` would lose a group's offsets.
@@ -105,6 +123,23 @@ impl ControllerReport {
 
     pub(crate) fn differing_notice(&self, link: &Link) -> Option<LinkNotice> {
         first_of(&self.differing_groups).filter(|_| link.settings.syncs_offsets)
+    }
+
+    /// Describes the groups whose offsets or configs may be outdated, because their sync has failed.
+    pub(crate) fn unsynced_notices(&self, link: &Link) -> Vec<LinkNotice> {
+        let outdated = match self.sync(LinkSyncKind::Offsets).map(|sync| (&sync.error, sync.success_age_ms)) {
+            Some((None, _)) => None,
+            Some((_, Some(age_ms))) => {
+                Some(format!("the last complete sync of groups was {} ago", duration(age_ms)))
+            }
+            _ => Some(
+                "the metadata leader has never synced all groups, so some may lack offsets or configs"
+                    .to_owned(),
+            ),
+        };
+        let notices =
+            first_of(&self.failed_groups).into_iter().chain(outdated.map(|what| LinkNotice::new(what, "")));
+        notices.filter(|_| link.settings.syncs_offsets).collect()
     }
 
     pub(crate) fn sync(&self, kind: LinkSyncKind) -> Option<&LinkSyncStatus> {

@@ -11,8 +11,8 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{Method, StatusCode};
 use chronik_http::{ApiError, AuditDetail, Json, Operation, Path, Query, Routes};
 use chronik_status::{
-    CUTOVER_TIMEOUT_MAX_MS, CutoverRequest, CutoverResponse, LinkChanges, LinkCreateRequest, LinkDescription,
-    LinkList, LinkPlan, LinkRecopyRequest, LinkStatus, LinkStatusRequest,
+    CUTOVER_TIMEOUT_MAX_MS, CutoverRequest, CutoverResponse, LinkChanges, LinkCreateRequest, LinkDeletion,
+    LinkDescription, LinkList, LinkPlan, LinkRecopyRequest, LinkStatus, LinkStatusRequest,
 };
 use serde::Deserialize;
 
@@ -68,7 +68,7 @@ pub(crate) fn routes(broker: &Broker) -> Routes {
         )
         .add(
             change(of_link(Method::DELETE, LINK_PATH, "delete_link", "Deletes a link without mirror topics"))
-                .responds::<LinkList>("The remaining links"),
+                .responds::<LinkDeletion>("The remaining links, and the records that only the source has"),
             delete,
         );
     with_actions(routes).with_state(broker.links().clone())
@@ -190,8 +190,12 @@ async fn alter(
     Ok(audited(what, links.alter(&name, changes).await))
 }
 
-async fn delete(State(links): SharedLinks, Path(name): Path<String>, _: Query<NoQuery>) -> Audited<LinkList> {
-    audited(format!("delete link {name}"), links.delete(&name).await.map(|()| links.list()))
+async fn delete(
+    State(links): SharedLinks,
+    Path(name): Path<String>,
+    _: Query<NoQuery>,
+) -> Audited<LinkDeletion> {
+    audited(format!("delete link {name}"), links.delete(&name).await)
 }
 
 async fn sync(State(links): SharedLinks, Path(name): Path<String>, _: Query<NoQuery>) -> Audited<LinkStatus> {
@@ -204,8 +208,11 @@ async fn recopy(
     _: Query<NoQuery>,
     Json(request): Json<LinkRecopyRequest>,
 ) -> Audited<LinkPlan> {
-    let what =
+    let mut what =
         format!("recopy link {name}{}: topics={}", dry_run_mark(request.dry_run), request.topics.join(","));
+    if !request.partitions.is_empty() {
+        what += &format!(", partitions={:?}", request.partitions);
+    }
     audited(what, links.recopy(&name, request).await)
 }
 
@@ -216,7 +223,8 @@ async fn promote(
     Json(request): Json<CutoverRequest>,
 ) -> Audited<CutoverResponse> {
     let flag = if request.allow_active_groups { "allow_active_groups=true, " } else { "" };
-    let what = format!("promote link {name}: {flag}topics={}", request.topics.join(","));
+    let forced = if request.allow_active_producers { "allow_active_producers=true, " } else { "" };
+    let what = format!("promote link {name}: {flag}{forced}topics={}", request.topics.join(","));
     audited(what, links.promote(&name, request).await)
 }
 

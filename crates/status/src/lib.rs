@@ -44,7 +44,7 @@ pub use inventory::{StateHandling, StateKind, StateMover};
 pub use lag::{FollowerLag, FollowerTotal, LagReport, PARTITIONS_DEFAULT, PartitionLag};
 pub use links::{
     ActiveSourceGroup, CUTOVER_TIMEOUT_DEFAULT_MS, CUTOVER_TIMEOUT_MAX_MS, CutoverAbort, CutoverPartition,
-    CutoverRequest, CutoverResponse, CutoverTopic, LateWrites, LinkChanges, LinkCreateRequest,
+    CutoverRequest, CutoverResponse, CutoverTopic, LateWrites, LinkChanges, LinkCreateRequest, LinkDeletion,
     LinkDescription, LinkList, LinkNotice, LinkPlan, LinkRecopyRequest, LinkSecrets, LinkStatus,
     LinkStatusRequest, LinkSyncKind, LinkSyncStatus, MirrorLag, MirrorPartitionStatus, MirrorTopicState,
     MirrorTopicStatus, PlannedMirror,

@@ -7,7 +7,7 @@ use chronik_base::NodeId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::StateKind;
+use crate::{StateKind, count, names};
 
 /// The default of [`CutoverRequest::timeout_ms`].
 pub const CUTOVER_TIMEOUT_DEFAULT_MS: u64 = 30_000;
@@ -63,6 +63,10 @@ pub struct LinkChanges {
     pub sync_interval_ms: Option<u64>,
     /// The replication factor of new mirror topics. 0, the default, means `default.replication.factor`.
     pub replication_factor: Option<u16>,
+    /// The first copy of a topic that is not compacted omits the records before this time, in milliseconds since the
+    /// Unix epoch. 0, the default, copies all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start_time_ms: Option<i64>,
 }
 
 /// Client properties by name.
@@ -132,6 +136,8 @@ pub struct LinkDescription {
     pub sync_interval_ms: u64,
     /// The replication factor of new mirror topics; `null` for `default.replication.factor`.
     pub replication_factor: Option<u16>,
+    /// The time at which first copies start, in milliseconds since the Unix epoch; `null` if they copy all.
+    pub start_time_ms: Option<i64>,
     /// The number of its topics that are not promoted.
     pub mirror_topics: u64,
     /// The number of those that are.
@@ -162,6 +168,16 @@ impl LinkDescription {
 pub struct LinkList {
     /// The links, ordered by name.
     pub links: Vec<LinkDescription>,
+}
+
+/// The result of a link's deletion.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct LinkDeletion {
+    /// The remaining links, ordered by name.
+    pub links: Vec<LinkDescription>,
+    /// The records that only the source has, or why they are unknown. Nothing reports them afterwards.
+    pub notices: Vec<LinkNotice>,
 }
 
 /// What a new link or a new copy mirrors, and what does not carry over.
@@ -376,6 +392,8 @@ pub struct MirrorTopicStatus {
     pub partition_count: u64,
     /// The number of partitions that have stopped. `blockers` has the causes.
     pub stopped_partitions: u64,
+    /// The number of offsets that the source deleted before its first copy reached them.
+    pub skipped_offsets: u64,
     /// Its lag; `null` once it no longer follows the source.
     pub lag: Option<MirrorLag>,
     /// The time since a producer last wrote directly to the source; `null` if no such write was seen.
@@ -394,6 +412,16 @@ pub struct MirrorTopicStatus {
     pub partitions: Vec<MirrorPartitionStatus>,
 }
 
+impl MirrorTopicStatus {
+    /// Describes the offsets that its first copy has skipped.
+    pub fn skipped_notice(&self) -> Option<String> {
+        (self.skipped_offsets > 0).then(|| {
+            let offsets = count(self.skipped_offsets, "offset", "offsets");
+            format!("the first copy of {} skipped {offsets}, which the source deleted first", self.topic)
+        })
+    }
+}
+
 /// The state of a mirror topic's partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -406,6 +434,8 @@ pub struct MirrorPartitionStatus {
     pub end_offset: Option<i64>,
     /// The last known end offset at the source.
     pub source_end_offset: Option<i64>,
+    /// The number of offsets that the source deleted before its first copy reached them.
+    pub skipped_offsets: u64,
     /// Its lag; `null` once it no longer follows the source.
     pub lag: Option<MirrorLag>,
     /// Why it has stopped: `truncated`, `recreated`, `source_deleted`, `retention_overtook`, `missed_tombstones`,
@@ -415,7 +445,7 @@ pub struct MirrorPartitionStatus {
     pub problem: Option<LinkNotice>,
 }
 
-/// A group with members at the source.
+/// A group with members or recent commits at the source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ActiveSourceGroup {
@@ -425,6 +455,8 @@ pub struct ActiveSourceGroup {
     pub members: u64,
     /// The first few of them, as `CLIENT_ID@HOST`.
     pub clients: Vec<String>,
+    /// For a group without members, how long it still counts as active unless it commits again, in milliseconds.
+    pub active_for_ms: Option<u64>,
     /// The link's topics that it consumes.
     pub topics: Vec<String>,
 }
@@ -441,12 +473,34 @@ pub struct LateWrites {
     pub producer_ids: Vec<i64>,
 }
 
+impl LateWrites {
+    /// Describes those of `topic`.
+    pub fn notice(&self, topic: &str) -> LinkNotice {
+        let start = |(partition, offset)| format!("{topic}-{partition} from offset {offset}");
+        let starts = Vec::from_iter(self.first_offsets.iter().map(start));
+        let offsets = count(self.records, "offset is", "offsets are");
+        let mut what = format!("{offsets} only at the source: {}", names(&starts, 0));
+        let ids = Vec::from_iter(self.producer_ids.iter().map(ToString::to_string));
+        if !ids.is_empty() {
+            what.push_str(&format!(" (producer ids: {})", names(&ids, 0)));
+        }
+        LinkNotice::new(
+            what,
+            "unless they are only transaction markers, move the remaining producers, and copy the records with \
+             `chronik consume` and `chronik produce`",
+        )
+    }
+}
+
 /// Deletes mirror topics, and copies them again. It also brings back topics that were deleted in this cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct LinkRecopyRequest {
     /// The exact topic names.
     pub topics: Vec<String>,
+    /// Copies only these stopped partitions of one topic, whose mirrored records the source must have deleted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub partitions: Vec<i32>,
     /// Only report what would be copied.
     pub dry_run: bool,
 }
@@ -462,6 +516,9 @@ pub struct CutoverRequest {
     pub timeout_ms: Option<u64>,
     /// Promote although groups consume the topics at the source. Their later commits are not synced.
     pub allow_active_groups: bool,
+    /// Promote during a pause of 2 seconds, although producers write to the source. Their later records are not copied.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub allow_active_producers: bool,
 }
 
 /// The result of a promotion or a failover.

@@ -228,7 +228,7 @@ impl BytesModifier {
 }
 
 /// Formats a timestamp in UTC with a fixed width, so that lines sort by it. A number that is no date stays a number.
-fn iso(timestamp: i64) -> String {
+pub(crate) fn iso(timestamp: i64) -> String {
     match OffsetDateTime::from_unix_timestamp(timestamp / 1000) {
         Ok(time) if timestamp >= 0 => {
             let (hour, minute, second) = time.to_hms();

@@ -36,6 +36,9 @@ pub struct LinkPromoteArgs {
     /// Promote although groups consume the topics at the source. Their later commits are not synced
     #[arg(long)]
     allow_active_groups: bool,
+    /// Promote during a pause of 2 s, although producers write to the source. Their later records are not copied
+    #[arg(long)]
+    allow_active_producers: bool,
 }
 
 /// Arguments of `chronik link failover`.
@@ -49,12 +52,14 @@ pub struct FailoverArgs {
 }
 
 pub async fn promote(api: &LinkApi<'_>, args: &LinkPromoteArgs) -> anyhow::Result<()> {
-    cut_over(api, "promote", &args.target, args.allow_active_groups).await
+    let LinkPromoteArgs { allow_active_groups, allow_active_producers, .. } = *args;
+    let request = CutoverRequest { allow_active_groups, allow_active_producers, ..CutoverRequest::default() };
+    cut_over(api, "promote", &args.target, request).await
 }
 
 pub async fn failover(api: &LinkApi<'_>, args: &FailoverArgs) -> anyhow::Result<()> {
     if args.execute {
-        return cut_over(api, "failover", &args.target, false).await;
+        return cut_over(api, "failover", &args.target, CutoverRequest::default()).await;
     }
     api.connect.name_cluster(None)?;
     let status = api.status(&args.target.name, &args.target.topics, false).await?;
@@ -70,12 +75,12 @@ async fn cut_over(
     api: &LinkApi<'_>,
     route: &str,
     target: &CutoverArgs,
-    allow_active_groups: bool,
+    request: CutoverRequest,
 ) -> anyhow::Result<()> {
     // The request timeout of a profile must not decide how long producers are blocked.
     let timeout = api.connect.timeout_flag().unwrap_or(Duration::from_millis(CUTOVER_TIMEOUT_DEFAULT_MS));
     let timeout_ms = Some(timeout.as_millis() as u64);
-    let request = CutoverRequest { topics: target.topics.clone(), timeout_ms, allow_active_groups };
+    let request = CutoverRequest { topics: target.topics.clone(), timeout_ms, ..request };
     let path = format!("/{}/{route}", target.name);
     let change =
         api.change_within::<CutoverResponse>(HttpMethod::POST, &path, &request, timeout + RESPONSE_MARGIN);

@@ -1,9 +1,9 @@
 //! `chronik link create`, `alter`, `pause`, `resume`, `sync`, `recopy` and `delete`.
 
-use anyhow::ensure;
+use anyhow::{anyhow, ensure};
 use chronik_client::HttpMethod;
 use chronik_status::{
-    LinkChanges, LinkCreateRequest, LinkDescription, LinkList, LinkPlan, LinkRecopyRequest, LinkStatus,
+    LinkChanges, LinkCreateRequest, LinkDeletion, LinkDescription, LinkPlan, LinkRecopyRequest, LinkStatus,
     LinkSyncStatus, count,
 };
 use clap::{ArgGroup, Args};
@@ -12,7 +12,7 @@ use serde_json::json;
 use super::api::LinkApi;
 use super::render;
 use super::settings::{LinkSettingArgs, link_name, topic_pattern};
-use crate::{output, storage};
+use crate::{arg_parsers, output, storage};
 
 /// Arguments of `chronik link create`.
 #[derive(Args)]
@@ -54,6 +54,9 @@ pub struct RecopyArgs {
     #[arg(long, required = true, value_name = "TOPIC[,...]", value_delimiter = ',')]
     #[arg(value_parser = |text: &str| storage::topic_name(text.trim()))]
     topics: Vec<String>,
+    /// Only these stopped partitions of one topic, whose mirrored records the source has all deleted
+    #[arg(long, value_name = "N[,...]", value_delimiter = ',', value_parser = arg_parsers::number::<i32>)]
+    partitions: Vec<i32>,
     /// Delete the topics, with any records that the source no longer has; without this flag, only show them
     #[arg(long)]
     execute: bool,
@@ -69,8 +72,13 @@ pub async fn create(api: &LinkApi<'_>, args: &CreateLinkArgs) -> anyhow::Result<
     let request = LinkCreateRequest { name: args.name.clone(), settings, dry_run: args.dry_run };
     let plan: LinkPlan = api.change(HttpMethod::POST, "", &request).await?;
     api.print(&plan, &render::creation(&args.name, &plan));
-    // A link that exists retries its syncs.
-    if plan.done { Ok(()) } else { check_syncs("check", &plan.syncs) }
+    check_syncs(if plan.done { "sync" } else { "check" }, &plan.syncs).map_err(|error| match plan.done {
+        true => anyhow!(
+            "{error}; the link exists, and retries: correct the cause, and run `chronik link sync {}`",
+            args.name
+        ),
+        false => error,
+    })
 }
 
 pub async fn alter(api: &LinkApi<'_>, args: &AlterLinkArgs) -> anyhow::Result<()> {
@@ -106,21 +114,31 @@ pub async fn sync(api: &LinkApi<'_>, name: &str) -> anyhow::Result<()> {
 }
 
 pub async fn recopy(api: &LinkApi<'_>, args: &RecopyArgs) -> anyhow::Result<()> {
-    let request = LinkRecopyRequest { topics: args.topics.clone(), dry_run: !args.execute };
+    let request = LinkRecopyRequest {
+        topics: args.topics.clone(),
+        partitions: args.partitions.clone(),
+        dry_run: !args.execute,
+    };
     let plan: LinkPlan = api.change(HttpMethod::POST, &format!("/{}/recopy", args.name), &request).await?;
-    api.print(&plan, &render::recopy(&plan));
+    api.print(&plan, &render::recopy(&plan, !args.partitions.is_empty()));
     if !plan.done {
-        output::note(
-            "nothing was changed; add --execute to delete the topics in this cluster, with any records that the source \
-             no longer has",
-        );
+        let subject = if args.partitions.is_empty() { "topics" } else { "partitions' records" };
+        output::note(&format!(
+            "nothing was changed; add --execute to delete the {subject} in this cluster, with any records that the \
+             source no longer has"
+        ));
     }
     check_syncs("copy", &plan.syncs)
 }
 
 pub async fn delete(api: &LinkApi<'_>, name: &str) -> anyhow::Result<()> {
-    api.change::<LinkList>(HttpMethod::DELETE, &format!("/{name}"), &json!({})).await?;
-    api.print(&json!({ "deleted": name }), &format!("deleted link {name}\n"));
+    let deletion: LinkDeletion = api.change(HttpMethod::DELETE, &format!("/{name}"), &json!({})).await?;
+    let mut result = json!({ "deleted": name });
+    if let Some(fields) = result.as_object_mut().filter(|_| !deletion.notices.is_empty()) {
+        fields.insert("notices".to_owned(), json!(deletion.notices));
+    }
+    api.print(&result, &format!("deleted link {name}\n"));
+    deletion.notices.iter().for_each(|notice| output::warning(&output::printable(&notice.to_string())));
     Ok(())
 }
 

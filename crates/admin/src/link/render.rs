@@ -2,9 +2,10 @@
 
 use chronik_status::{
     CutoverPartition, CutoverResponse, LinkDescription, LinkNotice, LinkPlan, LinkStatus, LinkSyncStatus,
-    MirrorLag, MirrorTopicState, MirrorTopicStatus, StateKind, bytes, count, duration, names,
+    MirrorLag, MirrorTopicState, StateKind, bytes, count, duration, names,
 };
 
+use crate::consume::format::iso;
 use crate::output::{or_dash, printable, table_text};
 
 /// A longer progress line would wrap, and could not be replaced.
@@ -36,9 +37,13 @@ pub fn creation(name: &str, plan: &LinkPlan) -> String {
 }
 
 /// Describes a new copy of topics, or its preview.
-pub fn recopy(plan: &LinkPlan) -> String {
+pub fn recopy(plan: &LinkPlan, is_partial: bool) -> String {
     let verb = if plan.done { "copying" } else { "would copy" };
-    let summary = format!("{verb} {} again", topic_count(plan.topics.len()));
+    let subject = match plan.topics.first().filter(|_| is_partial) {
+        Some(topic) => count(topic.partitions, "partition", "partitions"),
+        None => topic_count(plan.topics.len()),
+    };
+    let summary = format!("{verb} {subject} again");
     sections([planned_topics(plan), sync_notices(&plan.syncs), line(&summary)])
 }
 
@@ -88,6 +93,7 @@ fn settings(link: &LinkDescription) -> String {
         }),
         Some(if link.forward_writes { "writes are forwarded" } else { "mirrors are read-only" }.to_owned()),
         link.throttle_bytes_per_second.map(|rate| format!("throttled to {}/s", bytes(rate))),
+        link.start_time_ms.map(|time_ms| format!("copies start at {}", iso(time_ms))),
         link.source_config_file.as_ref().map(|name| format!("properties in {name}")),
     ];
     let title =
@@ -190,7 +196,8 @@ fn problems(status: &LinkStatus) -> String {
             let what = format!("the last promotion of {} was rolled back: {reason}", topic.topic);
             text.push_str(&marked("NOTICE", &what));
         }
-        text.extend(late_writes(topic).map(|writes| notice("MISSING", &writes)));
+        text.extend(topic.skipped_notice().map(|what| marked("NOTICE", &what)));
+        text.extend(topic.late_writes.iter().map(|writes| notice("MISSING", &writes.notice(&topic.topic))));
     }
     text
 }
@@ -201,29 +208,6 @@ fn incomplete(status: &LinkStatus) -> String {
 
 fn blockers(status: &LinkStatus) -> impl Iterator<Item = &LinkNotice> {
     status.blockers.iter().chain(status.topics.iter().flat_map(|topic| &topic.blockers))
-}
-
-fn late_writes(topic: &MirrorTopicStatus) -> Option<LinkNotice> {
-    let (name, writes) = (&topic.topic, topic.late_writes.as_ref()?);
-    let starts: Vec<String> = writes
-        .first_offsets
-        .iter()
-        .map(|(partition, offset)| format!("{name}-{partition} from offset {offset}"))
-        .collect();
-    let mut what = format!(
-        "{} only at the source: {}",
-        count(writes.records, "offset is", "offsets are"),
-        names(&starts, 0)
-    );
-    let ids: Vec<String> = writes.producer_ids.iter().map(ToString::to_string).collect();
-    if !ids.is_empty() {
-        what.push_str(&format!(" (producer ids: {})", names(&ids, 0)));
-    }
-    Some(LinkNotice::new(
-        what,
-        "unless they are only transaction markers, move the remaining producers, and copy the records with \
-         `chronik consume` and `chronik produce`",
-    ))
 }
 
 fn verdict(status: &LinkStatus) -> String {

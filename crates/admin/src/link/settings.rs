@@ -58,6 +58,10 @@ pub struct LinkSettingArgs {
     /// The replication factor of new mirror topics; 0 for the broker's default
     #[arg(long, short, value_name = "N", value_parser = arg_parsers::number::<u16>)]
     replication_factor: Option<u16>,
+    /// Leave older records at the source when a topic is first copied, unless it is compacted: a time such as
+    /// 2026-01-31, a duration such as 7d (ago), or now; 0 to copy all
+    #[arg(long, value_name = "TIME", value_parser = arg_parsers::time)]
+    start_time: Option<i64>,
 }
 
 impl LinkSettingArgs {
@@ -88,6 +92,7 @@ impl LinkSettingArgs {
             throttle_bytes_per_second: self.throttle,
             sync_interval_ms: self.sync_interval.map(|interval| interval.as_millis() as u64),
             replication_factor: self.replication_factor,
+            start_time_ms: self.start_time,
         })
     }
 }

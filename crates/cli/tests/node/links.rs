@@ -2,10 +2,12 @@
 
 mod authentication;
 mod cutover;
+mod first_copy;
 mod forwarding;
 mod groups;
 mod mirroring;
 mod monitoring;
+mod producers;
 mod requests;
 mod safeguards;
 mod security;

@@ -103,6 +103,7 @@ fn promotion(topic: &MirrorTopicStatus) -> Html {
         @else if topic.safe_to_promote { span.good { "safe" } }
         @else if topic.lag.is_some() { span.at-risk { "not safe" } }
         @for blocker in &topic.blockers { div { (notice(blocker)) } }
+        @if let Some(skipped) = topic.skipped_notice() { div { (skipped) } }
         @if let Some(reason) = &topic.rollback { div { "The last promotion was rolled back: " (reason) } }
         @if let Some(late) = &topic.late_writes {
             div.failing { "The source has " (count(late.records, "offset", "offsets")) " that this topic lacks: records or transaction markers." }
@@ -171,7 +172,9 @@ fn settings(link: &LinkDescription) -> Html {
         ("Throttle", throttle.unwrap_or_else(|| "none".to_owned())),
         ("Replication factor", replicas.unwrap_or_else(|| "default".to_owned())),
     ];
-    html! { div.scroll { table { tbody { @for (name, value) in rows { tr { th scope="row" { (name) } td { (wrapping(value)) } } } } } } }
+    html! { div.scroll { table { tbody { @for (name, value) in rows { tr { th scope="row" { (name) } td { (wrapping(value)) } } }
+        @if let Some(time_ms) = link.start_time_ms { tr { th scope="row" { "Start time" } td { (time_of(time_ms)) } } }
+    } } } }
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Starts promotions and failovers, and waits until the controller has finished them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_base::{Timestamp, TopicId, Uuid};
@@ -11,14 +11,17 @@ use chronik_status::{
 };
 use tokio::time::{Instant, timeout};
 
-use super::lookup::{commit_current, find_link, find_topics, latest_image};
+use super::late_writes::{count_late_writes, unknown_writes_notice};
+use super::lookup::{commit_current, find_link, find_topics, latest_image, latest_report};
+use super::producers::await_quiet;
 use crate::blockers::{
-    consumers_notice, paused_notice, schemas_notice, stop_notice, unknown_groups_notice, unmirrored_notice,
+    consumers_notice, namesakes_notice, paused_notice, schemas_notice, stop_notice, unknown_groups_notice,
+    unmirrored_notice,
 };
 use crate::calls::ControllerCall;
 use crate::context::{LinkContext, MirrorTopic};
 use crate::controller::{
-    LinkController, groups_blocker, late_writes, provisional_ends, select_new, transition, watched_since,
+    LinkController, find_namesakes, groups_blocker, provisional_ends, select_new, transition, watched_since,
 };
 use crate::error::{LinkError, LinkErrorKind};
 use crate::report::ControllerReport;
@@ -31,8 +34,6 @@ const TIMEOUT_MIN_MS: u64 = 1_000;
 const COMPLETION_MS: u64 = 10_000;
 /// How long a check before the drain may wait for the source.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a repeated cutover waits for the source, which may be lost.
-const LATE_WRITES_TIMEOUT: Duration = Duration::from_secs(5);
 const CHECK_OFFSETS: &str = "before such a group starts, check its offsets and configs with `chronik group describe`, and set them with `chronik group reset-offsets` and `alter`";
 
 pub(crate) async fn promote(
@@ -75,6 +76,7 @@ pub(crate) async fn promote(
             (has_timed_out && !allows_active_groups).then(|| unknown_groups_notice("listing them timed out")),
         )?;
         mirrors.unwrap_or_else(|_| Err(unknown_topics("listing them timed out")))?;
+        reject(await_quiet(controller, link, &topics, request.allow_active_producers).await.err())?;
         let now_ms = controller.call::<Timestamp>(ControllerCall::WallClock).await;
         let deadline_ms =
             now_ms.map_err(|error| LinkErrorKind::Unavailable.error(error))?.saturating_add_unsigned(left_ms);
@@ -113,9 +115,10 @@ pub(crate) async fn failover(
     let mut topics = find_topics(&image, link, &request.topics)?;
     let ids: Vec<TopicId> = topics.iter().map(|(topic, _)| topic.id).collect();
     topics.retain(|(_, linked)| linked.state.follows_source());
-    let (reports, unsynced) = tokio::join!(
+    let (reports, local, before) = tokio::join!(
         controller.reporter.collect(&image, &topics),
-        unsynced_groups(controller, link, &topics)
+        local_groups(context, link, &topics),
+        latest_report(controller, link)
     );
     commit_current(context, |image| {
         let due = resolve(image, &ids)?.into_iter().filter(|(_, linked)| linked.state.follows_source());
@@ -126,13 +129,24 @@ pub(crate) async fn failover(
     let (response, left_behind) =
         tokio::join!(wait(context, name, &ids, timeout_ms), unsynced_state(context, link, &topics));
     let (mut response, report) = (response?, latest_report(controller, link).await);
-    let unmirrored = unmirrored_notice(&image, link, &request.topics, &report.topic_errors);
+    let unmirrored = report.unmirrored_notices(&image, link, &request.topics);
     if topics.len() < ids.len() {
         report_late_writes(context, link, &ids, report, &mut response).await;
     }
     let stops = topics.iter().filter_map(|mirror| first_stop(name, *mirror));
     response.notices.extend(stops.chain(unmirrored).map(|notice| LinkNotice::new(notice.what, "")));
-    response.notices.extend(unsynced);
+    if !topics.is_empty() {
+        // The failover has outlasted any election that hid them.
+        let local = match local {
+            Err(_) => local_groups(context, link, &topics).await,
+            found => found,
+        };
+        let unsynced = before.unsynced_notices(link).into_iter().map(|notice| notice.what);
+        let used = used_groups(local, before).filter(|_| link.settings.syncs_offsets);
+        response
+            .notices
+            .extend(used.into_iter().chain(unsynced).map(|what| LinkNotice::new(what, CHECK_OFFSETS)));
+    }
     response.notices.extend(left_behind.into_notices());
     Ok(response)
 }
@@ -146,39 +160,33 @@ async fn unsynced_state(context: &LinkContext, link: &Link, topics: &[MirrorTopi
     }
 }
 
-/// Names the groups that continue from offsets of their own. It needs neither the source nor the controller.
-async fn unsynced_groups(
-    controller: &LinkController,
+/// Returns the link's groups that have been used in this cluster. It needs neither the source nor the controller.
+async fn local_groups(
+    context: &LinkContext,
     link: &Link,
     topics: &[MirrorTopic<'_>],
-) -> Option<LinkNotice> {
+) -> Result<BTreeSet<String>, String> {
     if topics.is_empty() || !link.settings.syncs_offsets {
-        return None;
+        return Ok(BTreeSet::new());
     }
     let topics = topics.iter().map(|(topic, _)| topic.name.to_string()).collect();
-    let (local, report) =
-        tokio::join!(controller.context.broker.local_groups(topics), latest_report(controller, link));
-    let mut groups = match local {
-        Ok(groups) => groups,
-        Err(error) => {
-            return Some(LinkNotice::new(
-                format!("groups that were used here are unknown: {error}"),
-                CHECK_OFFSETS,
-            ));
-        }
-    };
-    groups.retain(|id| link.settings.groups.matches(id));
+    let groups = context.broker.local_groups(topics).await?;
+    Ok(groups.into_iter().filter(|id| link.settings.groups.matches(id)).collect())
+}
+
+/// Names the groups that continue from offsets of their own.
+fn used_groups(local: Result<BTreeSet<String>, String>, report: ControllerReport) -> Option<String> {
+    let mut groups = local.clone().unwrap_or_default();
     groups.extend(report.diverged_groups.into_keys().chain(report.differing_groups.into_keys()));
     let groups = Vec::from_iter(groups.iter().map(|id| printable(id)));
     let subject = count(groups.len() as u64, "group was", "groups were");
-    let what =
+    let known =
         format!("{subject} used in this cluster, and did not follow the source ({})", names(&groups, 0));
-    (!groups.is_empty()).then(|| LinkNotice::new(what, CHECK_OFFSETS))
-}
-
-/// Returns what the controller has found; nothing if it is unreachable.
-async fn latest_report(controller: &LinkController, link: &Link) -> ControllerReport {
-    controller.call(ControllerCall::Report { link: link.id.0 }).await.unwrap_or_default()
+    match (local, groups.is_empty()) {
+        (Ok(_), is_empty) => (!is_empty).then_some(known),
+        (Err(error), true) => Some(format!("groups that were used here are unknown: {error}")),
+        (Err(error), false) => Some(format!("{known}; others are unknown: {error}")),
+    }
 }
 
 /// Updates the results of earlier cutovers with what the source has received since, or else with `report`.
@@ -190,23 +198,14 @@ async fn report_late_writes(
     response: &mut CutoverResponse,
 ) {
     let (image, wall_ms) = (context.metadata.image(), context.node.wall_ms());
-    let (late, failure) = match (paused_notice(link), context.sources.of(link)) {
-        (Some(paused), _) => (BTreeMap::new(), Some(paused.to_string())),
-        (None, Err(error)) => (BTreeMap::new(), Some(error.to_string())),
-        (None, Ok(source)) => timeout(LATE_WRITES_TIMEOUT, late_writes(&image, link, &source, wall_ms))
-            .await
-            .unwrap_or_else(|_| (BTreeMap::new(), Some("the source did not respond".to_owned()))),
-    };
-    report.late_writes.extend(late);
+    let failure = count_late_writes(context, link, &mut report).await;
     add_late_writes(&link.name, response, &report);
     let mut promoted =
         ids.iter().filter_map(|id| image.linked_topic(id)).filter(|linked| linked.state.is_promoted());
     let has_expired = promoted.any(|linked| watched_since(linked, wall_ms).is_none());
     if let Some(cause) = failure.or_else(|| has_expired.then(|| "it is watched for only 24 hours".to_owned()))
     {
-        response
-            .notices
-            .push(LinkNotice::new(format!("later writes at the source are unknown: {cause}"), ""));
+        response.notices.push(unknown_writes_notice(&cause));
     }
 }
 
@@ -272,7 +271,10 @@ async fn known_blocker(
     };
     let report = latest_report(controller, link).await;
     topics.retain(|(_, linked)| linked.state == MirrorState::Mirroring);
-    let blocker = unmirrored_notice(&image, link, patterns, &report.topic_errors)
+    let blocker = report
+        .unmirrored_notices(&image, link, patterns)
+        .into_iter()
+        .next()
         .or_else(|| topics.iter().find_map(|(topic, _)| report.offsets_blocker(link, &topic.name)))
         .or_else(|| topics.iter().find_map(|(topic, _)| schemas_notice(link, topic)))
         .or_else(|| consumers_notice(&report.committing, &topics).filter(|_| !request.allow_active_groups));
@@ -289,14 +291,13 @@ async fn check_mirrors(
     if !patterns.iter().any(|pattern| pattern.contains('*')) {
         return Ok(());
     }
-    let metadata = match async { context.sources.of(link)?.metadata(None).await }.await {
-        Ok(metadata) => metadata,
-        Err(error) => return Err(unknown_topics(&error.to_string())),
-    };
+    let source = context.sources.of(link).map_err(|error| unknown_topics(&error.to_string()))?;
+    let metadata = source.metadata(None).await.map_err(|error| unknown_topics(&error.to_string()))?;
     let audit_topic = context.settings.fixed.audit_topic.as_deref();
     let new = select_new(image, link, audit_topic, &metadata, &mut LinkSyncStatus::default());
     let causes = new.into_iter().map(|name| (name.to_owned(), "the link has not created it yet".to_owned()));
-    reject(unmirrored_notice(image, link, patterns, &causes.collect()))
+    reject(unmirrored_notice(image, link, patterns, &causes.collect()))?;
+    reject(namesakes_notice(image, link, patterns, &find_namesakes(context, link, &source, &metadata).await))
 }
 
 fn unknown_topics(cause: &str) -> LinkError {

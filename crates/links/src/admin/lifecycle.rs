@@ -1,4 +1,4 @@
-//! Creates, changes and deletes links, and copies topics again.
+//! Creates, changes and deletes links.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use chronik_base::random;
 use chronik_meta::{
-    Command, Image, LINK_LEVEL, Link, LinkCommand, LinkSettings, MirrorState, check_link_name,
+    Command, FIRST_COPY_LEVEL, FeatureLevel, Image, LINK_LEVEL, Link, LinkCommand, LinkSettings,
+    check_link_name,
 };
 use chronik_status::{
-    LinkChanges, LinkCreateRequest, LinkDescription, LinkNotice, LinkPlan, LinkRecopyRequest, LinkSyncKind,
-    LinkSyncStatus, PlannedMirror,
+    LinkChanges, LinkCreateRequest, LinkDescription, LinkNotice, LinkPlan, LinkSyncKind, LinkSyncStatus,
+    PlannedMirror,
 };
 use tokio::time::timeout;
 
-use super::lookup::{commit_current, find_link, latest_image, unknown_topic};
+use super::late_writes::{count_late_writes, unknown_writes_notice};
+use super::lookup::{commit_current, find_link, latest_image, latest_report};
 use super::permissions::missing_permissions;
 use super::settings::{changed, resumption};
 use crate::blockers::paused_notice;
@@ -22,7 +24,7 @@ use crate::broker_api::SchemaSyncMode;
 use crate::calls::ControllerCall;
 use crate::context::{LinkContext, has_same_connection};
 use crate::controller::{
-    LinkController, MirrorPlans, PlanMode, commit_plans, plan_topics, select_new, summarize,
+    LinkController, MirrorPlans, PlanMode, plan_topics, select_new, summarize, watched_since,
 };
 use crate::error::{LinkError, LinkErrorKind};
 use crate::source::{Source, SourceMetadata, printable};
@@ -34,7 +36,7 @@ const SOURCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long `alter` waits for the source to report permissions.
 const PERMISSIONS_TIMEOUT: Duration = Duration::from_secs(5);
 
-async fn from_source<T>(step: impl Future<Output = T>) -> Result<T, LinkError> {
+pub(super) async fn from_source<T>(step: impl Future<Output = T>) -> Result<T, LinkError> {
     timeout(SOURCE_TIMEOUT, step).await.map_err(|_| {
         let seconds = SOURCE_TIMEOUT.as_secs();
         LinkErrorKind::Source.error(format!(
@@ -51,6 +53,7 @@ pub(crate) async fn create(
     let context = &*controller.context;
     let image = latest_image(context).await;
     let settings = Arc::new(check_new(&image, &request)?);
+    check_start_time(context, &image, &request.settings)?;
     let source = context.sources.uncached(&request.name, &settings, None)?;
     let metadata = from_source(source.metadata(None)).await??;
     let (id, created, source_cluster_id) =
@@ -83,13 +86,7 @@ fn check_new(image: &Image, request: &LinkCreateRequest) -> Result<LinkSettings,
         return Err(LinkErrorKind::Invalid
             .error("a link needs bootstrap_servers (--from) and topics (--topics, where '*' means all)"));
     }
-    if image.level() < LINK_LEVEL {
-        return Err(LinkErrorKind::Conflict.error(format!(
-            "links require metadata level {LINK_LEVEL}, but the cluster is at level {}: upgrade all nodes, and run \
-             `chronik cluster upgrade finalize`",
-            image.level()
-        )));
-    }
+    check_level(image, LINK_LEVEL, "links")?;
     changed(&LinkSettings::default(), &request.settings, image.data_node_count())
 }
 
@@ -130,7 +127,7 @@ async fn preview(
     Ok(plan)
 }
 
-fn describe_plans(link: &Link, plans: &MirrorPlans, mut status: LinkSyncStatus) -> LinkPlan {
+pub(super) fn describe_plans(link: &Link, plans: &MirrorPlans, mut status: LinkSyncStatus) -> LinkPlan {
     summarize(plans, &mut status);
     if let Some(notice) = paused_notice(link) {
         status.note(notice);
@@ -160,6 +157,7 @@ pub(crate) async fn alter(
     let image = latest_image(context).await;
     let link = find_link(&image, name)?;
     let settings = changed(&link.settings, &changes, image.data_node_count())?;
+    check_start_time(context, &image, &changes)?;
     // Unchanged properties are tried and committed too, so that the outcome does not confirm a guessed secret.
     if changes.properties.is_some() || !has_same_connection(&link.settings, &settings) {
         let source = context.sources.uncached(name, &settings, Some(&link.source_cluster_id))?;
@@ -204,7 +202,7 @@ async fn check_mirrors(
     }
 }
 
-fn unchanged(cause: &str) -> LinkError {
+pub(super) fn unchanged(cause: &str) -> LinkError {
     LinkErrorKind::Conflict.error(format!("nothing was changed: {cause}"))
 }
 
@@ -219,88 +217,43 @@ async fn resume_partitions(context: &LinkContext, link: &Link) -> Result<(), Lin
     Ok(())
 }
 
-pub(crate) async fn recopy(
-    context: &LinkContext,
-    name: &str,
-    request: LinkRecopyRequest,
-) -> Result<LinkPlan, LinkError> {
-    let image = latest_image(context).await;
+/// Returns the late writes, which nothing reports afterwards.
+pub(crate) async fn delete(controller: &LinkController, name: &str) -> Result<Vec<LinkNotice>, LinkError> {
+    let (context, image) = (&*controller.context, latest_image(&controller.context).await);
     let link = find_link(&image, name)?;
-    let names =
-        check_recopy(&image, link, &request.topics, context.settings.now().config.delete_topic_enable)?;
-    let source = context.sources.of(link)?;
-    let metadata = from_source(source.metadata(Some(&names))).await??;
-    let mut plans =
-        from_source(plan_topics(context, link, &source, &metadata, &names, PlanMode::Replace)).await?;
-    check_plans(&plans, "nothing was changed")?;
-    if let Some(missing) = from_source(missing_permissions(&source, &names, false)).await?? {
-        return Err(unchanged(&missing));
-    }
-    check_local_groups(context, &names).await?;
-    let plan = describe_plans(link, &plans, LinkSyncStatus::new(LinkSyncKind::Topics));
-    if !request.dry_run {
-        commit_plans(context, link, &mut plans).await;
-        check_plans(&plans, "other topics may have been replaced")?;
-    }
-    Ok(LinkPlan { done: !request.dry_run, ..plan })
+    let command = LinkCommand::Delete { link: link.id };
+    image.check(&command.clone().into())?;
+    let mut report = latest_report(controller, link).await;
+    let failure = count_late_writes(context, link, &mut report).await;
+    context.commit(command).await?;
+    let wall_ms = context.node.wall_ms();
+    let is_watched =
+        image.topics_of_link(link.id).any(|(_, linked)| watched_since(linked, wall_ms).is_some());
+    let unknown = failure.filter(|_| is_watched).map(|cause| unknown_writes_notice(&cause));
+    Ok(report.late_writes.iter().map(|(topic, writes)| writes.notice(topic)).chain(unknown).collect())
 }
 
-/// Returns the distinct names, if each is a mirroring or a deleted topic of the link.
-fn check_recopy<'a>(
-    image: &Image,
-    link: &Link,
-    topics: &'a [String],
-    may_delete: bool,
-) -> Result<Vec<&'a str>, LinkError> {
-    let names: BTreeSet<&str> = topics.iter().map(|name| name.trim()).collect();
-    if names.is_empty() || names.iter().any(|name| name.contains('*')) {
-        return Err(LinkErrorKind::Invalid
-            .error("a new copy deletes the mirror: name each topic in --topics, without *"));
+/// Rejects a start time that the cluster cannot store, or that was given in another unit.
+fn check_start_time(context: &LinkContext, image: &Image, changes: &LinkChanges) -> Result<(), LinkError> {
+    const DAY_MS: i64 = 86_400_000;
+    let Some(time_ms) = changes.start_time_ms.filter(|time_ms| *time_ms != 0) else { return Ok(()) };
+    if time_ms > context.node.wall_ms() + DAY_MS {
+        return Err(LinkErrorKind::Invalid.error(format!(
+            "the start time {time_ms} is in the future: give a past one, in milliseconds since the Unix epoch"
+        )));
     }
-    for name in names.iter().copied() {
-        let linked = image.topic(name).and_then(|topic| image.linked_topic(&topic.id));
-        let obstacle = match linked.filter(|linked| linked.link == link.id).map(|linked| linked.state) {
-            None if link.deleted_topics.contains_key(name) => continue,
-            None => return Err(unknown_topic(link, name)),
-            Some(MirrorState::Mirroring) if may_delete => continue,
-            Some(MirrorState::Mirroring) => "topic deletion is disabled (delete.topic.enable)".to_owned(),
-            Some(state) => format!("it is {}; to discard its records, delete it first", state.name()),
-        };
-        return Err(LinkErrorKind::Conflict.error(format!("topic {name} cannot be copied again: {obstacle}")));
-    }
-    Ok(names.into_iter().collect())
+    check_level(image, FIRST_COPY_LEVEL, "start times")
 }
 
-/// Rejects the deletion of offsets that no sync would restore.
-async fn check_local_groups(context: &LinkContext, topics: &[&str]) -> Result<(), LinkError> {
-    let topics = topics.iter().map(|&topic| topic.to_owned()).collect();
-    let groups = context.broker.local_groups(topics).await.map_err(|error| {
-        LinkErrorKind::Unavailable.error(format!("failed to list this cluster's groups: {error}"))
-    })?;
-    if groups.is_empty() {
+pub(super) fn check_level(image: &Image, level: FeatureLevel, subject: &str) -> Result<(), LinkError> {
+    if image.level() >= level {
         return Ok(());
     }
-    let groups: Vec<String> = groups.iter().map(|id| printable(id)).collect();
-    Err(unchanged(&format!(
-        "a new copy would delete the offsets of groups that consume in this cluster ({}): stop them, note their \
-         offsets (`chronik group describe`), and run `chronik group delete-offsets GROUP --topic TOPIC`; once the \
-         new copy has caught up, set them with `chronik group reset-offsets`",
-        chronik_status::names(&groups, 0)
+    Err(LinkErrorKind::Conflict.error(format!(
+        "{subject} require metadata level {level}, but the cluster is at level {}: upgrade all nodes, and run \
+         `chronik cluster upgrade finalize`",
+        image.level()
     )))
-}
-
-fn check_plans(plans: &MirrorPlans, effect: &str) -> Result<(), LinkError> {
-    match plans.iter().find_map(|(name, plan)| Some((name, plan.error.as_ref()?))) {
-        Some((name, error)) => {
-            Err(LinkErrorKind::Conflict
-                .error(format!("topic {name} cannot be copied again ({effect}): {error}")))
-        }
-        None => Ok(()),
-    }
-}
-
-pub(crate) async fn delete(context: &LinkContext, name: &str) -> Result<(), LinkError> {
-    commit_current(context, |image| Ok(Some(LinkCommand::Delete { link: find_link(image, name)?.id }))).await
 }
 
 #[cfg(test)]
@@ -325,19 +278,5 @@ mod tests {
         assert!(is_accepted("new", "other".into()));
         assert!(!is_accepted("old", "other".into()));
         assert!(!is_accepted("new", image.cluster_id().to_string()));
-    }
-
-    #[test]
-    fn only_named_mirrors_are_copied_again() {
-        let image = linked_image();
-        let rejection = |topic: &str, may_delete| {
-            check_recopy(&image, image.link("old").unwrap(), &[topic.to_owned()], may_delete)
-                .err()
-                .map(|error| error.kind)
-        };
-        assert_eq!(rejection("orders", true), None);
-        assert_eq!(rejection("orders", false), Some(LinkErrorKind::Conflict));
-        assert_eq!(rejection("t", true), Some(LinkErrorKind::NotFound));
-        assert_eq!(rejection("*", true), Some(LinkErrorKind::Invalid));
     }
 }

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use chronik_base::ErrorCode;
 use chronik_meta::{Image, Link, LinkCommand, glob_matches};
 
-use crate::calls::CALL_TIMEOUT;
+use crate::calls::{CALL_TIMEOUT, ControllerCall};
 use crate::context::{LinkContext, MirrorTopic};
+use crate::controller::LinkController;
 use crate::error::{LinkError, LinkErrorKind};
+use crate::report::ControllerReport;
 use crate::source::printable;
 
 /// The most patterns with `*` in a request, and their length. Each is compared with every topic.
@@ -19,6 +21,11 @@ const PATTERN_BYTES_MAX: usize = 255;
 pub(super) async fn latest_image(context: &LinkContext) -> Arc<Image> {
     let _ = tokio::time::timeout(CALL_TIMEOUT, context.metadata.quorum().catch_up()).await;
     context.metadata.image()
+}
+
+/// Returns what the controller has found; nothing if it is unreachable.
+pub(super) async fn latest_report(controller: &LinkController, link: &Link) -> ControllerReport {
+    controller.call(ControllerCall::Report { link: link.id.0 }).await.unwrap_or_default()
 }
 
 /// Commits the command that `plan` returns, if any. A concurrent change makes it plan again.

@@ -52,6 +52,7 @@ pub(super) fn changed(
         changes.throttle_bytes_per_second.or(old.throttle_bytes_per_second).filter(|rate| *rate > 0);
     new.replication_factor =
         changes.replication_factor.or(old.replication_factor).filter(|factor| *factor > 0);
+    new.start_ms = changes.start_time_ms.or(old.start_ms).filter(|time_ms| *time_ms != 0);
     if let Some(factor) = changes.replication_factor.filter(|factor| usize::from(*factor) > brokers) {
         return Err(invalid(format!(
             "the replication factor {factor} exceeds the number of brokers: use at most {brokers}"

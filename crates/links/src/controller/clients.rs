@@ -106,6 +106,7 @@ fn active_group(
         group: printable(id),
         members: group.members.len() as u64,
         clients: clients.take(CLIENTS_MAX).collect(),
+        active_for_ms: None,
         topics,
     })
 }

@@ -99,6 +99,33 @@ fn is_taken(name: &str, config: &SourceConfig) -> bool {
     }
 }
 
+/// A first copy, a pause or an outage can last this long.
+const LIKELY_LAG_MS: i64 = 6 * 3_600_000;
+/// A busy partition can get this much meanwhile.
+const LIKELY_LAG_BYTES: i64 = 1 << 30;
+
+/// Returns the stops that a new mirror's configs make likely.
+pub(super) fn likely_stops(source: &MirrorOrigin) -> Vec<LinkNotice> {
+    let below = |name: &str, limit: i64| {
+        let value: i64 = source.configs.get(name)?.parse().ok()?;
+        (0..limit).contains(&value).then(|| format!("{name}={value}"))
+    };
+    let deletes = source.configs.get("cleanup.policy").is_some_and(|policy| policy.contains("delete"));
+    let retention = [below("retention.ms", LIKELY_LAG_MS), below("retention.bytes", LIKELY_LAG_BYTES)];
+    let overtaken = retention.into_iter().flatten().filter(|_| deletes).map(|config| {
+        (format!("{config} stops a partition with retention_overtook if it falls that far behind after its first copy"), "")
+    });
+    let tombstones = source.delete_retention_ms.filter(|ms| *ms < LIKELY_LAG_MS).map(|ms| {
+        let what = format!(
+            "delete.retention.ms={ms} can stop a partition with missed_tombstones if it lags for longer"
+        );
+        (what, "; the first copy counts as lag")
+    });
+    let notice =
+        |(what, detail)| LinkNotice::new(what, format!("raise it at the source while the link runs{detail}"));
+    overtaken.chain(tombstones).map(notice).collect()
+}
+
 fn warning(name: &str, value: &str) -> Option<LinkNotice> {
     let is_old = || ["0.8", "0.9", "0.10"].iter().any(|version| value.starts_with(version));
     let (effect, action) = match (name, value) {
@@ -167,5 +194,21 @@ mod tests {
     fn an_unknown_retention_never_becomes_the_local_default() {
         assert!(carry(&SourceConfigs::new()).is_err());
         assert!(carry(&source_configs(&[("retention.ms", "long")])).is_err());
+    }
+
+    #[test]
+    fn short_retention_predicts_a_stop() {
+        for (policy, name, value, expected) in [
+            ("delete", "retention.ms", "60000", "retention_overtook"),
+            ("delete", "retention.bytes", "1000000", "retention_overtook"),
+            ("compact", "delete.retention.ms", "60000", "missed_tombstones"),
+            ("compact", "retention.ms", "60000", ""),
+            ("delete", "delete.retention.ms", "60000", ""),
+            ("delete", "retention.ms", "604800000", ""),
+        ] {
+            let (source, _) = carry(&source_configs(&[("cleanup.policy", policy), (name, value)])).unwrap();
+            let found = String::from_iter(likely_stops(&source).into_iter().map(|notice| notice.what));
+            assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{name}: {found}");
+        }
     }
 }

@@ -7,15 +7,15 @@ use chronik_base::TopicPartition;
 use chronik_meta::Link;
 
 use super::selection::origin_of;
-use crate::blockers::{PartitionBlocker, check_mirroring, check_quiet, check_transactions, offsets_between};
+use crate::blockers::{
+    DRAIN_QUIET_MS, PartitionBlocker, check_mirroring, check_quiet, check_transactions, offsets_between,
+};
 use crate::context::MirrorTopic;
 use crate::report::{MirrorReport, MirrorReports};
 use crate::source::{ByPartition, SourceMetadata};
 
 /// How long the source's end offsets must stand still. Producers wait meanwhile.
 const STABLE_MS: u64 = 250;
-/// How long ago the last direct write must be. The time before the promotion counts, so this rarely delays it.
-const QUIET_MS: u64 = 2_000;
 /// The metadata's limit for a reason, in bytes.
 const REASON_MAX: usize = 4_096;
 
@@ -122,7 +122,7 @@ fn about_topic(name: &str, error: &str) -> String {
 }
 
 fn check_drained(report: &MirrorReport, source_end: i64) -> Result<(), PartitionBlocker<'static>> {
-    check_quiet(report, QUIET_MS)?;
+    check_quiet(report, DRAIN_QUIET_MS)?;
     if report.is_forwarding {
         Err(PartitionBlocker::Forwarding)
     } else if report.log_end > source_end {
@@ -201,7 +201,7 @@ mod tests {
     fn every_partition_must_be_drained() {
         let with = |report| compared(&linked_image(), report, SOURCE_ORDERS, 2);
         assert_eq!(
-            with(Some(MirrorReport { direct_write_age_ms: Some(QUIET_MS), ..caught_up(5) })),
+            with(Some(MirrorReport { direct_write_age_ms: Some(DRAIN_QUIET_MS), ..caught_up(5) })),
             Ok(ends(5))
         );
         assert!(with(None).unwrap_err().starts_with("orders-1 has no responding leader"));

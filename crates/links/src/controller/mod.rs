@@ -26,6 +26,6 @@ mod topics;
 pub(crate) use clients::{groups_blocker, late_writes, watched_since};
 pub(crate) use planner::{MirrorPlans, PlanMode, summarize};
 pub(crate) use seal::{provisional_ends, transition};
-pub(crate) use selection::{select_new, would_mirror};
+pub(crate) use selection::{origin_of, select_new, would_mirror};
 pub(crate) use supervisor::LinkController;
-pub(crate) use topics::{commit_plans, plan_topics};
+pub(crate) use topics::{commit_plans, find_namesakes, plan_topics};

@@ -10,7 +10,7 @@ use chronik_meta::{
 };
 use chronik_status::{LinkNotice, LinkSyncStatus, names};
 
-use super::configs::{SourceConfigs, carry_over};
+use super::configs::{SourceConfigs, carry_over, likely_stops};
 use super::selection::{origin_of, source_topic};
 use super::tombstones::RetentionRaise;
 use crate::broker_api::LinkBroker;
@@ -99,6 +99,11 @@ impl MirrorPlanner<'_> {
     ) -> Result<(), String> {
         let (found, settings) = (source_topic(self.metadata, name)?, &self.settings.settings);
         let source = carry_over(found.id, &configs?, settings, &mut plan.notices)?;
+        plan.notices.extend(likely_stops(&source));
+        if self.link.settings.start_ms.is_some() && source.delete_retention_ms.is_some() {
+            plan.notices
+                .push(LinkNotice::new("--start-time does not apply, because the topic is compacted", ""));
+        }
         let configs = match replaced {
             Some((topic, linked)) => linked.source.merged_configs(&topic.configs, &source.configs),
             None => {

@@ -11,6 +11,8 @@ use crate::source::{SourceMetadata, SourceTopic};
 /// Brokers and their tools keep their own state in such topics, without marking them as internal.
 const INTERNAL_PREFIXES: [&str; 3] = ["__", "_confluent", "_redpanda"];
 
+const EXISTS: &str = "it already exists in this cluster";
+
 /// Returns the source's topics that need a mirror, and notes the matching ones that get none.
 pub(crate) fn select_new<'a>(
     image: &Image,
@@ -47,6 +49,29 @@ pub(crate) fn select_new<'a>(
     selected
 }
 
+/// Returns the source's topics that get no mirror because an unrelated local topic has their name.
+pub(super) fn select_namesakes<'a>(
+    image: &Image,
+    link: &Link,
+    audit_topic: Option<&str>,
+    metadata: &'a SourceMetadata,
+) -> Vec<(&'a str, &'a SourceTopic)> {
+    let topics =
+        metadata.topics.iter().filter_map(|(name, topic)| Some((name.as_str(), topic.as_ref().ok()?)));
+    let is_namesake = |(name, topic): &(&str, &SourceTopic)| {
+        let Some(local) = image.topic(name) else { return false };
+        // Another link may have copied it.
+        let is_copy = image.linked_topic(&local.id).is_some_and(|linked| {
+            let id = linked.source.topic_id;
+            linked.link == link.id || id == topic.id || id.is_zero() || topic.id.is_zero()
+        });
+        !(is_copy || topic.is_internal || is_internal(name) || is_reserved(name))
+            && link.settings.topics.matches(name)
+            && obstacle(image, link, audit_topic, name).is_some_and(|(cause, _)| cause == EXISTS)
+    };
+    topics.filter(is_namesake).collect()
+}
+
 /// Returns whether a link would create a mirror if its source had an ordinary topic of this name.
 pub(crate) fn would_mirror(image: &Image, link: &Link, audit_topic: Option<&str>, name: &str) -> bool {
     let is_kafkas = is_internal(name) || is_reserved(name);
@@ -76,10 +101,7 @@ fn obstacle(
     } else if looks_internal && !link.settings.topics.include.iter().any(is_explicit) {
         ("its name is that of an internal topic", "to mirror it, name it in --topics".to_owned())
     } else if image.topic(name).is_some() {
-        (
-            "it already exists in this cluster",
-            "delete the local topic, or exclude it from the link".to_owned(),
-        )
+        (EXISTS, "delete the local topic, or exclude it from the link".to_owned())
     } else if link.deleted_topics.contains_key(name) {
         (
             "it was deleted in this cluster",
@@ -97,7 +119,7 @@ pub(super) fn source_topic<'a>(metadata: &'a SourceMetadata, name: &str) -> Resu
 }
 
 /// Returns the topic that a mirror was copied from, or why the source does not show it.
-pub(super) fn origin_of<'a>(
+pub(crate) fn origin_of<'a>(
     metadata: &'a SourceMetadata,
     mirror: MirrorTopic<'_>,
 ) -> Result<&'a SourceTopic, String> {

@@ -21,7 +21,8 @@ use crate::report::{ControllerFaults, ControllerReport, GROUP_SYNCS, MirrorRepor
 use crate::reporter::MirrorReporter;
 use crate::source::Source;
 use crate::sync::{
-    GroupProgress, LinkSyncCause, LinkSyncRetry, OffsetSync, hidden_groups, sync_acls, sync_quotas,
+    GroupProgress, LinkSyncCause, LinkSyncRetry, OffsetSync, hidden_groups, hidden_subjects, sync_acls,
+    sync_quotas,
 };
 
 /// Topics come first, because offsets need them.
@@ -195,7 +196,11 @@ impl LinkSyncer {
             (Ok(source), LinkSyncKind::Offsets) => self.sync_offsets(&link, &source, cause).await,
             (Ok(source), LinkSyncKind::Acls) => sync_acls(&self.context, &link, &source).await,
             (Ok(source), LinkSyncKind::Quotas) => sync_quotas(&self.context, &link, &source).await,
-            (Ok(source), LinkSyncKind::Schemas) => self.schemas.sync(&link, &source, mode).await,
+            (Ok(source), LinkSyncKind::Schemas) => {
+                let status = self.schemas.sync(&link, &source, mode).await;
+                let hidden = hidden_subjects(&self.context.metadata.image(), &link, &source).await;
+                LinkSyncStatus { error: status.error.or(hidden), ..status }
+            }
             (Ok(source), LinkSyncKind::Clients) => self.find_clients(&link, &source).await,
         };
         let error = status.error.clone();
@@ -225,7 +230,8 @@ impl LinkSyncer {
         self.faults.lock().record_contact(failure, self.context.node.now_ms());
         let errors =
             follower.outcomes.iter().filter_map(|(name, plan)| Some((name.clone(), plan.error.clone()?)));
-        self.findings.lock().topic_errors = errors.collect();
+        let mut findings = self.findings.lock();
+        (findings.topic_errors, findings.namesakes) = (errors.collect(), follower.namesakes.clone());
         status.unwrap_or_else(|error| LinkSyncStatus::failed(LinkSyncKind::Topics, error))
     }
 
@@ -249,7 +255,8 @@ impl LinkSyncer {
         {
             let mut findings = self.findings.lock();
             (findings.missing_offsets, findings.diverged_groups) = (missing, offsets.diverged.clone());
-            findings.differing_groups = offsets.differing.clone();
+            (findings.differing_groups, findings.failed_groups) =
+                (offsets.differing.clone(), offsets.failed.clone());
         }
         *self.progress.lock() = offsets.progress.clone();
         LinkSyncStatus { error: status.error.or(failures.into_iter().next()), ..status }

@@ -1,16 +1,18 @@
 //! Follows the source's topics, partitions and configs.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_access::{Operation, ResourceKind};
+use chronik_base::TopicPartition;
 use chronik_meta::{Command, Image, Link, LinkCommand, MirrorStop};
 use chronik_status::{LinkSyncKind, LinkSyncStatus};
 
 use super::planner::{MirrorPlan, MirrorPlanner, MirrorPlans, PlanMode, summarize};
-use super::selection::{is_deleted, origin_of, select_new, stop_cause};
+use super::selection::{is_deleted, origin_of, select_namesakes, select_new, stop_cause};
 use crate::blockers::stop_name;
 use crate::context::{LinkContext, MirrorTopic};
-use crate::source::{Source, SourceMetadata, SourceResult};
+use crate::source::{OffsetBound, Source, SourceMetadata, SourceResult};
 
 /// The number of unchanged mirrors whose configs a periodic sync reads. They take turns.
 pub(super) const REFRESHED_MAX: usize = 500;
@@ -50,6 +52,28 @@ pub(crate) async fn plan_topics(
     plans
 }
 
+/// Returns the source's topics whose records stay there, because an unrelated local topic has their name.
+pub(crate) async fn find_namesakes(
+    context: &LinkContext,
+    link: &Link,
+    source: &Source,
+    metadata: &SourceMetadata,
+) -> BTreeSet<String> {
+    let (audit_topic, mut partitions) = (context.settings.fixed.audit_topic.as_deref(), Vec::new());
+    for (name, topic) in select_namesakes(&context.metadata.image(), link, audit_topic, metadata) {
+        partitions.extend((0..).take(topic.partitions.len()).map(|index| TopicPartition::new(name, index)));
+    }
+    if partitions.is_empty() {
+        return BTreeSet::new();
+    }
+    let starts = source.offsets(metadata, &partitions, OffsetBound::Start).await;
+    let ends = source.offsets(metadata, &partitions, OffsetBound::End).await;
+    partitions.retain(
+        |key| !matches!((starts.get(key), ends.get(key)), (Some(Ok(start)), Some(Ok(end))) if start == end),
+    );
+    partitions.iter().map(|key| key.topic.to_string()).collect()
+}
+
 /// Commits and audits the plans' commands. A rejection becomes its plan's error.
 pub(crate) async fn commit_plans(context: &LinkContext, link: &Link, plans: &mut MirrorPlans) {
     let mut due = Vec::new();
@@ -84,6 +108,8 @@ fn audit(context: &LinkContext, link: &Link, topic: &str, command: &LinkCommand)
 pub(super) struct TopicFollower {
     /// The latest outcome for each topic.
     pub(super) outcomes: MirrorPlans,
+    /// See [`find_namesakes`].
+    pub(super) namesakes: BTreeSet<String>,
     round: usize,
 }
 
@@ -123,6 +149,7 @@ impl TopicFollower {
         self.release_raises(context, &mut outcomes);
         commit_plans(context, link, &mut outcomes).await;
         self.outcomes = outcomes;
+        self.namesakes = find_namesakes(context, link, source, &metadata).await;
         self.outcomes.extend(stop_missing(context, link, source, &missing).await?);
         forget_deleted(context, link, source, &metadata).await?;
         summarize(&self.outcomes, &mut status);

@@ -10,7 +10,7 @@ use chronik_status::{
 
 use super::lag::total_lag;
 use super::topic::LinkView;
-use crate::blockers::{groups_notice, hidden_groups_notice, paused_notice, unmirrored_notice};
+use crate::blockers::{groups_notice, hidden_groups_notice, paused_notice};
 use crate::context::MirrorTopic;
 use crate::controller::watched_since;
 use crate::report::GROUP_SYNCS;
@@ -48,6 +48,7 @@ pub(crate) fn describe(image: &Image, link: &Link) -> LinkDescription {
         throttle_bytes_per_second: settings.throttle_bytes_per_second,
         sync_interval_ms: settings.sync_interval_ms,
         replication_factor: settings.replication_factor,
+        start_time_ms: settings.start_ms,
         mirror_topics: mirrors.len() as u64,
         promoted_topics: promoted.len() as u64,
         stopped_partitions: mirrors.iter().map(|linked| linked.stopped.len() as u64).sum(),
@@ -80,7 +81,7 @@ pub(crate) fn link_status(
         topics.push(status);
     }
     let mirrors = selected.iter().filter(|(_, linked)| linked.state.follows_source()).count();
-    let unmirrored = unmirrored_notice(image, view.link, view.patterns, &view.controller.topic_errors);
+    let unmirrored = view.controller.unmirrored_notices(image, view.link, view.patterns);
     let mut incomplete = view.reports.failures.clone();
     if view.link.settings.paused
         && selected.iter().any(|(_, linked)| watched_since(linked, view.wall_ms).is_some())
@@ -91,7 +92,7 @@ pub(crate) fn link_status(
         link: describe(image, view.link),
         lag: total_lag(topics.iter().filter_map(|topic| topic.lag)),
         safe_to_promote: mirrors > 0
-            && unmirrored.is_none()
+            && unmirrored.is_empty()
             && topics.iter().filter(|topic| topic.safe_to_promote).count() == mirrors,
         blockers: blockers.into_iter().filter(|_| mirrors > 0).chain(unmirrored).collect(),
         topics,

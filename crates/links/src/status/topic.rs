@@ -10,13 +10,12 @@ use chronik_status::{
 
 use super::lag::{partition_lag, total_lag};
 use crate::blockers::{
-    PartitionBlocker, check_mirroring, check_quiet, check_transactions, schemas_notice, stop_name,
+    PRODUCER_QUIET_MS, PartitionBlocker, check_mirroring, check_quiet, check_transactions, schemas_notice,
+    stop_name,
 };
 use crate::context::MirrorTopic;
 use crate::report::{ControllerReport, MirrorReports};
 
-/// For this long after a direct write, its producer is assumed to be running.
-const QUIET_MS: u64 = 10_000;
 /// The highest lag that a promotion is expected to drain.
 const DRAINABLE_LAG_MS: u64 = 10_000;
 
@@ -65,6 +64,7 @@ impl LinkView<'_> {
             partition_count: partitions.len() as u64,
             stopped_partitions: partitions.iter().filter(|partition| partition.stopped.is_some()).count()
                 as u64,
+            skipped_offsets: partitions.iter().map(|one| one.skipped_offsets).fold(0, u64::saturating_add),
             lag: is_mirror.then(|| total_lag(partitions.iter().filter_map(|partition| partition.lag))),
             source_write_age_ms: partitions.iter().filter_map(write_age_ms).min(),
             safe_to_promote: is_mirror && blockers.is_empty(),
@@ -88,6 +88,7 @@ impl LinkView<'_> {
         let mut status = MirrorPartitionStatus {
             partition,
             leader: (leader >= 0).then_some(leader),
+            skipped_offsets: linked.first_copy(partition).skipped,
             ..Default::default()
         };
         if linked.state.follows_source() {
@@ -150,7 +151,7 @@ impl LinkView<'_> {
         if ms.is_none_or(|ms| ms > DRAINABLE_LAG_MS) || (records > 0 && report.caught_up_age_ms.is_none()) {
             return Err(PartitionBlocker::Behind { records });
         }
-        check_quiet(report, QUIET_MS)?;
+        check_quiet(report, PRODUCER_QUIET_MS)?;
         check_transactions(report)
     }
 }

@@ -72,22 +72,27 @@ pub(super) fn unsynced_notice(image: &Image, id: &str, wanted: &Configs) -> Opti
     })
 }
 
-/// Names the dead-letter topics of the link's groups that this cluster lacks.
+/// Names the dead-letter topics of the link's groups that this cluster lacks, or that do not accept dead letters.
 pub(super) fn dead_letters_notice(image: &Image, link: &Link) -> Option<LinkNotice> {
     let groups = image.configured_resources(ConfigResourceKind::Group);
+    let is_usable = |name: &str| {
+        let enabled =
+            image.topic(name).and_then(|topic| topic.configs.get("errors.deadletterqueue.group.enable"));
+        enabled.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    };
     let missing = groups.filter(|(id, _)| link.settings.groups.matches(id)).filter_map(|(id, configs)| {
-        let topic =
-            configs.get(DEAD_LETTER_TOPIC).filter(|name| !name.is_empty() && image.topic(name).is_none())?;
+        let topic = configs.get(DEAD_LETTER_TOPIC).filter(|name| !name.is_empty() && !is_usable(name))?;
         Some(format!("{} of group {}", printable(topic), printable(id)))
     });
     let missing = Vec::from_iter(missing);
     (!missing.is_empty()).then(|| {
         LinkNotice::new(
             format!(
-                "dead letters stay at the source, because their topic is not mirrored ({})",
+                "dead letters stay at the source, because their topic is not mirrored or not enabled ({})",
                 names(&missing, 0)
             ),
-            "add it to the link's --topics; or create it here, so that jobs that fail here are not dropped",
+            "add it to the link's --topics; or create it here with errors.deadletterqueue.group.enable=true, so that \
+             jobs that fail here are not dropped",
         )
     })
 }

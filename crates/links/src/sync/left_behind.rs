@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronik_base::ErrorCode;
 use chronik_context::topic_names::SCHEMAS_TOPIC;
-use chronik_meta::{Image, Link, LinkSettings};
+use chronik_meta::{ConfigResourceKind, Image, Link, LinkSettings};
 use chronik_status::{LinkNotice, LinkSyncKind, LinkSyncStatus, StateHandling, StateKind, StateMover, names};
 use futures_util::future::join_all;
 use tokio::time::timeout;
@@ -54,6 +54,10 @@ impl UnsyncedState {
             match found {
                 Some(Ok(entries)) => state.notices.extend(notice(kind, entries)),
                 Some(Err(error)) if error.code() == Some(ErrorCode::SecurityDisabled) => {}
+                // The sync has then found only the configs of share groups.
+                Some(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                    state.unknown.push(kind.name())
+                }
                 _ if sync_of(&link.settings, kind).is_some() => {}
                 Some(Err(_)) | None => state.unknown.push(kind.name()),
             }
@@ -87,16 +91,19 @@ async fn missing(
         // A sync may leave some groups out.
         StateKind::CommittedOffsets => groups(image, link, source, false).await,
         StateKind::QueueState => groups(image, link, source, true).await,
+        StateKind::GroupConfigs => source.configured_groups().await.map(|mut ids| {
+            let is_synced = |id: &str| link.settings.syncs_offsets && link.settings.groups.matches(id);
+            ids.retain(|id| {
+                !is_synced(id) && image.resource_configs(ConfigResourceKind::Group, id).is_none()
+            });
+            ids
+        }),
         _ if sync_of(&link.settings, kind).is_some() => Ok(Vec::new()),
         StateKind::Schemas => {
             // Other registries have other topics, or none.
             source.metadata(Some(&[SCHEMAS_TOPIC])).await.ok()?.topics.get(SCHEMAS_TOPIC)?.as_ref().ok()?;
             Ok(vec![format!("those in its topic {SCHEMAS_TOPIC}")])
         }
-        StateKind::GroupConfigs => source.configured_groups().await.map(|mut ids| {
-            ids.retain(|id| link.settings.groups.matches(id));
-            ids
-        }),
         StateKind::Users => source.scram_users().await.map(|mut users| {
             let local = BTreeSet::from_iter(security.credentials().map(|(user, ..)| user.to_string()));
             users.retain(|user| !local.contains(user));

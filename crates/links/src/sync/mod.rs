@@ -18,6 +18,6 @@ pub(crate) use access::{sync_acls, sync_quotas};
 pub(crate) use left_behind::{UnsyncedState, sync_of};
 pub(crate) use offsets::OffsetSync;
 pub(crate) use preview::dry_run;
-pub(crate) use progress::{COMMIT_QUIET_MS, GroupProgress};
+pub(crate) use progress::GroupProgress;
 pub(crate) use retry::{LinkSyncCause, LinkSyncRetry};
-pub(crate) use visibility::hidden_groups;
+pub(crate) use visibility::{hidden_groups, hidden_subjects};

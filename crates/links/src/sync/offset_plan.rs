@@ -18,8 +18,8 @@ const BATCH_BYTES: usize = 1 << 20;
 /// The size of a group or an offset in a call, without its text.
 const ENTRY_BYTES: usize = 100;
 
-const RESUME_SYNC: &str = "to resume the sync, delete it here with `chronik group delete`, unless it also reads promoted or \
-    local topics, whose offsets that would delete too";
+const RESUME_SYNC: &str = "to resume the sync, delete it here with `chronik group delete`, unless the source is lost or the \
+    group also reads promoted or local topics, whose offsets that would delete too";
 
 /// The local log start and high watermark of each partition.
 pub(crate) type OffsetBounds = BTreeMap<TopicPartition, RangeInclusive<i64>>;
@@ -31,6 +31,8 @@ pub(super) struct SelectedGroups {
     pub(super) consumers: BTreeSet<String>,
     /// The share groups.
     pub(super) queues: BTreeSet<String>,
+    /// Those that may have members.
+    pub(super) occupied: BTreeSet<String>,
 }
 
 impl SelectedGroups {
@@ -40,6 +42,9 @@ impl SelectedGroups {
         }
         let mut groups = Self::default();
         for (id, listing) in list.groups.into_iter().filter(|(id, _)| link.settings.groups.matches(id)) {
+            if !listing.protocol_type.is_empty() && listing.state.as_deref() != Some("Empty") {
+                groups.occupied.insert(id.clone());
+            }
             if listing.protocol_type == "share" { &mut groups.queues } else { &mut groups.consumers }
                 .insert(id);
         }
@@ -189,7 +194,7 @@ pub(super) fn following_notice(id: &str, commits: &[PlannedCommit], skipped: usi
         ),
         match offset < source_offset {
             true => "before moving the group, stop it, let the mirror catch up, and sync again",
-            false => "the records between them have been deleted",
+            false => "the records between them have been deleted, or precede the link's start time",
         },
     ))
 }
@@ -211,9 +216,11 @@ pub(super) fn local_notice(
         (true, _) => ("it is active", RESUME_SYNC),
         // The blocker for a missing offset says what happens instead.
         (false, _) if !outcome.first_missing.is_empty() => return None,
-        (false, 1..) => {
-            ("it got further", "it repeats records, unless you move it with `chronik group reset-offsets`")
-        }
+        (false, 1..) => (
+            "it got further",
+            "it repeats records, unless you move it with `chronik group reset-offsets`; if it was only tested here, \
+             `chronik group delete` resumes its sync",
+        ),
         (false, 0) => return None,
     };
     Some(LinkNotice::new(
@@ -269,6 +276,20 @@ pub(super) fn missing_notice(id: &str, commit: &PlannedCommit, is_local: bool) -
             "{deletion}set its offsets with `chronik group reset-offsets` while it is stopped, or add it to the \
              link's --exclude-groups"
         ),
+    )
+}
+
+/// Describes a group that has yet to consume records that the link's start time has omitted.
+pub(super) fn omitted_notice(id: &str, commit: &PlannedCommit) -> LinkNotice {
+    let PlannedCommit { topic, partition, offset, source_offset, .. } = commit;
+    LinkNotice::new(
+        format!(
+            "group {} would skip from offset {source_offset} to {offset} in {topic}-{partition}, where --start-time \
+             begins the mirror",
+            printable(id)
+        ),
+        "let it consume or skip those records at the source, add it to the link's --exclude-groups, or alter the link \
+         with an earlier --start-time and recopy the topic",
     )
 }
 

@@ -12,14 +12,16 @@ use tokio::time::{Instant, sleep};
 use super::group_configs::{dead_letters_notice, source_configs, sync_configs, unsynced_notice};
 use super::offset_plan::{
     OffsetBounds, OffsetPlanner, SelectedGroups, diverged_notice, following_notice, further_notice,
-    local_notice, missing_notice, remedy,
+    local_notice, missing_notice, omitted_notice, remedy,
 };
-use super::progress::GroupProgress;
+use super::progress::{CommitCadence, GroupProgress};
 use super::retry::{LinkSyncCause, LinkSyncRetry, RETRY_PAUSE};
 use super::visibility::hidden_groups;
 use crate::context::LinkContext;
-use crate::offset_calls::{GroupSyncBatch, GroupSyncOutcome, PlannedGroup};
-use crate::source::{ByName, ByPartition, Source, SourceCommit, SourceResult, printable};
+use crate::offset_calls::{GroupSyncBatch, GroupSyncOutcome, PlannedCommit, PlannedGroup};
+use crate::source::{
+    ByName, ByPartition, OffsetBound, Source, SourceCommit, SourceMetadata, SourceResult, printable,
+};
 
 /// How long a periodic or final sync retries groups whose coordinator is starting or moving.
 const RETRY_TIME: Duration = Duration::from_secs(2);
@@ -28,13 +30,15 @@ const RETRY_TIME: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(crate) struct OffsetSync {
     /// The source's last offsets, by group. They only show whether a group makes progress there.
-    last: BTreeMap<String, BTreeMap<TopicPartition, i64>>,
+    last: BTreeMap<String, (BTreeMap<TopicPartition, i64>, CommitCadence)>,
     /// The recent commits of the groups that have not been used in this cluster.
     pub(crate) progress: GroupProgress,
     /// The groups that no longer follow the source although they have not moved, by id. They outlast its failure.
     pub(crate) diverged: BTreeMap<String, LinkNotice>,
     /// How the groups that have been used here differ from the source's otherwise, by id.
     pub(crate) differing: BTreeMap<String, LinkNotice>,
+    /// Why the last sync of a group's offsets or configs failed, by id.
+    pub(crate) failed: BTreeMap<String, LinkNotice>,
 }
 
 /// One run of an [`OffsetSync`].
@@ -52,6 +56,8 @@ struct OffsetRound<'a> {
     following: BTreeSet<String>,
     /// The first group that lacks one of its offsets, by topic name.
     missing: BTreeMap<String, LinkNotice>,
+    /// By id.
+    failed: BTreeMap<String, LinkNotice>,
 }
 
 impl OffsetSync {
@@ -66,10 +72,20 @@ impl OffsetSync {
         cause: LinkSyncCause,
     ) -> (LinkSyncStatus, BTreeMap<String, LinkNotice>) {
         let status = LinkSyncStatus::new(LinkSyncKind::Offsets);
-        let (local, missing) = (BTreeMap::new(), BTreeMap::new());
+        let (local, missing, failed) = Default::default();
         let (committing, following) = (BTreeSet::new(), BTreeSet::new());
-        let mut round =
-            OffsetRound { context, link, source, cause, status, committing, local, following, missing };
+        let mut round = OffsetRound {
+            context,
+            link,
+            source,
+            cause,
+            status,
+            committing,
+            local,
+            following,
+            missing,
+            failed,
+        };
         // A mirror that was created after the link's promotion still needs its offsets.
         let image = context.metadata.image();
         let is_promoted = image.is_link_promoted(link.id)
@@ -77,27 +93,49 @@ impl OffsetSync {
         if !is_promoted && let Err(error) = round.run(self, bounds).await {
             round.status.error = Some(error.to_string());
         }
+        if round.status.error.is_none() {
+            self.failed.clear();
+        }
+        self.failed.retain(|id, _| !round.following.contains(id) && link.settings.groups.matches(id));
+        // A source that is lost lists no groups.
+        for (_, notice) in self.failed.iter().filter(|(id, _)| !round.failed.contains_key(*id)) {
+            round.status.note(notice.clone());
+        }
+        self.failed.append(&mut round.failed);
         let is_following = |id: &str| self.last.contains_key(id) && !round.local.contains_key(id);
         self.progress.retain(context.node.now_ms(), is_following);
         (round.status, round.missing)
     }
 
     /// Returns whether a group has a new offset since the last call. Offsets that have expired are no progress.
-    fn has_committed(&mut self, id: &str, commits: &ByPartition<SourceCommit>, now_ms: u64) -> bool {
+    fn has_committed(
+        &mut self,
+        id: &str,
+        commits: &ByPartition<SourceCommit>,
+        has_members: bool,
+        now_ms: u64,
+    ) -> bool {
         let is_known = self.last.contains_key(id);
-        let last = self.last.entry(id.to_owned()).or_default();
+        let (last, cadence) = self.last.entry(id.to_owned()).or_default();
         last.retain(|key, _| commits.contains_key(key));
-        let mut has_changed = false;
+        if has_members || !is_known {
+            *cadence = CommitCadence::new(now_ms);
+        }
+        let mut active_ms = None;
         for (key, commit) in commits {
             if let Ok(commit) = commit
                 && last.insert(key.clone(), commit.offset) != Some(commit.offset)
                 && is_known
             {
-                has_changed = true;
-                self.progress.record(id, &key.topic, now_ms);
+                self.progress.record(
+                    id,
+                    &key.topic,
+                    now_ms + *active_ms.get_or_insert_with(|| cadence.on_commit(now_ms)),
+                );
             }
         }
-        has_changed
+        cadence.on_idle(now_ms);
+        active_ms.is_some()
     }
 }
 
@@ -126,14 +164,18 @@ impl OffsetRound<'_> {
         let metadata = self.source.metadata(Some(&topics)).await?;
         let planner =
             OffsetPlanner::new(&self.context.metadata.image(), self.link.id, bounds, &metadata, is_final);
-        let mut planned = self.plan(sync, &planner, commits, &groups.queues, &configs);
+        let mut planned = self.plan(sync, &planner, commits, &groups, &configs);
         planned.retain(|id, group| {
             !group.commits.is_empty()
                 || (!group.is_queue && (synced.contains(id) || configs.contains_key(id)))
         });
+        let omitted = self.find_omitted(&planned, &metadata).await;
         let mut retry = LinkSyncRetry::new(self.cause, RETRY_TIME);
         for batch in planner.batches(planned) {
             self.deliver(batch, &mut retry).await;
+        }
+        for (id, commit) in omitted.into_iter().filter(|(id, _)| self.following.contains(id)) {
+            self.missing.entry(commit.topic.clone()).or_insert_with(|| omitted_notice(&id, &commit));
         }
         self.compare_local(sync, &configs);
         self.follow_configs(configs, &groups.queues).await;
@@ -145,6 +187,29 @@ impl OffsetRound<'_> {
             self.report_local(sync).await;
         }
         Ok(())
+    }
+
+    /// Returns the offsets before the start of a mirror whose records the source still has, each with its group.
+    async fn find_omitted(
+        &self,
+        planned: &BTreeMap<String, PlannedGroup>,
+        metadata: &SourceMetadata,
+    ) -> Vec<(String, PlannedCommit)> {
+        let commits =
+            planned.iter().flat_map(|(id, group)| group.commits.iter().map(move |commit| (id, commit)));
+        let early = commits.filter(|(_, commit)| commit.source_offset < commit.offset);
+        let mut early = Vec::from_iter(early.map(|(id, commit)| (id.clone(), commit.clone())));
+        if early.is_empty() {
+            return early;
+        }
+        let key = |commit: &PlannedCommit| TopicPartition::new(commit.topic.as_str(), commit.partition);
+        let keys = Vec::from_iter(BTreeSet::from_iter(early.iter().map(|(_, commit)| key(commit))));
+        let starts = self.source.offsets(metadata, &keys, OffsetBound::Start).await;
+        early.retain(|(_, commit)| match starts.get(&key(commit)) {
+            Some(Ok(start)) => *start < commit.offset,
+            _ => self.link.settings.start_ms.is_some(),
+        });
+        early
     }
 
     /// Notes the groups that are further here than at the source, or have other configs.
@@ -172,7 +237,11 @@ impl OffsetRound<'_> {
             match synced {
                 Ok(()) => {}
                 Err(error) if queues.contains(&id) => {
-                    self.fail(&id, format!("its configs failed: {error}"), "or add it to --exclude-groups");
+                    self.fail(
+                        &id,
+                        format!("its configs failed: {error}"),
+                        "to do without the group, add it to --exclude-groups",
+                    );
                 }
                 Err(error) => {
                     let what = format!("the configs of group {} are not synced: {error}", printable(&id));
@@ -205,14 +274,16 @@ impl OffsetRound<'_> {
         sync: &mut OffsetSync,
         planner: &OffsetPlanner,
         groups: ByName<ByPartition<SourceCommit>>,
-        queues: &BTreeSet<String>,
+        selected: &SelectedGroups,
         configs: &ByName<Configs>,
     ) -> BTreeMap<String, PlannedGroup> {
         let (mut planned, now_ms) = (BTreeMap::new(), self.context.node.now_ms());
         for (id, commits) in groups {
-            let is_queue = queues.contains(&id);
+            let (is_queue, has_members) = (selected.queues.contains(&id), selected.occupied.contains(&id));
             // The workers of a share group are always members.
-            if !is_queue && commits.as_ref().is_ok_and(|commits| sync.has_committed(&id, commits, now_ms)) {
+            if !is_queue
+                && commits.as_ref().is_ok_and(|commits| sync.has_committed(&id, commits, has_members, now_ms))
+            {
                 self.committing.insert(id.clone());
             }
             let has_committed = self.committing.contains(&id) || sync.diverged.contains_key(&id);
@@ -275,6 +346,7 @@ impl OffsetRound<'_> {
     /// Makes the first failure the sync's error, and the others notices.
     fn fail(&mut self, id: &str, cause: impl Display, action: &str) {
         let notice = LinkNotice::new(format!("group {} is not synced: {cause}", printable(id)), action);
+        self.failed.insert(id.to_owned(), notice.clone());
         match self.status.error {
             Some(_) => self.status.note(notice),
             None => self.status.error = Some(notice.to_string()),
@@ -311,7 +383,7 @@ mod tests {
             let commits = (0..).zip(offsets).map(|(index, offset)| {
                 (TopicPartition::new("t", index), Ok(SourceCommit { offset, metadata: String::new() }))
             });
-            assert_eq!(sync.has_committed("g", &commits.collect(), 0), expected);
+            assert_eq!(sync.has_committed("g", &commits.collect(), false, 0), expected);
             assert_eq!(sync.progress.clone().into_active(0).len(), usize::from(expected));
         }
     }

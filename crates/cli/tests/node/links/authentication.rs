@@ -22,7 +22,8 @@ fn assert_authenticates(source: &Secured, user: &str, wrong: &[u8], right: &[u8]
     let (target, path) = (standalone(&[]), source.file("link.properties"));
     let (address, ca) = (&source.node.bootstrap, source.file("certs/ca.pem"));
     let common = format!("bootstrap.servers={address}\nssl.truststore.location={}\n", ca.display());
-    let create = format!("link create old --topics orders --source-config {}", path.display());
+    let create =
+        format!("link create old --topics orders --sync-offsets=false --source-config {}", path.display());
     fs::write(&path, [common.as_bytes(), wrong].concat()).unwrap();
     assert_contains(&target.fails(&create), address);
     fs::write(&path, [common.as_bytes(), right].concat()).unwrap();

@@ -14,6 +14,7 @@ use serde_json::Value;
 use super::{
     Clusters, TIMEOUT, assert_contains, commit, committed, json, open_transaction, orders_by_offset, start,
 };
+use crate::common::stderr;
 use crate::fleet::{Fleet, wait_until};
 
 fn with_client<T>(fleet: &Fleet, work: impl AsyncFnOnce(Client) -> T) -> T {
@@ -57,7 +58,7 @@ fn a_migration_takes_three_commands() {
     assert_eq!(target.ok("link list --json"), "[]\n");
 
     assert_contains(&target.ok(&create), "created link old, which mirrors 1 topic");
-    assert_contains(&target.ok("link status --wait"), "; safe to promote");
+    assert_contains(&target.ok("link status --topics orders --wait"), "; safe to promote");
     commit(source, "billing", 2);
     assert_contains(&target.ok("link promote old --topics orders"), "promoted orders");
     assert_eq!(target.ok("link delete old"), "deleted link old\n");
@@ -191,7 +192,7 @@ fn a_standby_fails_over_and_back() {
     assert_eq!((end.end_offset, end.aborted_transactions[0].first_offset), (4, 3));
     standby.produce("orders", "d\n");
     commit(standby, "billing", 5);
-    standby.ok("link delete old");
+    assert_contains(&stderr(&standby.attempt("link delete old")), "later writes at the source are unknown");
 
     start(&mut clusters.source, &[]);
     let primary = &clusters.source;

@@ -3,7 +3,9 @@
 
 use chronik_status::CutoverResponse;
 
-use super::{Clusters, assert_contains, commit, committed, json};
+use super::safeguards::restricted_source;
+use super::security::admin;
+use super::{Clusters, assert_contains, commit, committed, json, standalone};
 use crate::fleet::wait_until;
 
 #[test]
@@ -130,4 +132,39 @@ fn a_cutover_names_tested_and_excluded_groups_dead_letters_and_schemas() {
             assert_contains(&notices.join("\n"), part);
         }
     }
+}
+
+#[test]
+fn a_failover_names_a_queue_whose_sync_has_failed() {
+    let ((source, create), target) = (restricted_source("read,describe-configs"), standalone(&[]));
+    admin(&source, "acl allow User:alice describe --cluster");
+    admin(&source, "group reset-offsets workers --share --topic orders --to-offset 0 --execute");
+    target.fails(&create);
+    wait_until("the sync fails", || target.ok("link status old").contains("group workers is not synced"));
+    drop(source);
+    target.fails("link sync old");
+    for flag in ["", " --execute"] {
+        assert_contains(
+            &target.ok(&format!("link failover old --topics *{flag}")),
+            "group workers is not synced",
+        );
+    }
+}
+
+#[test]
+fn subjects_that_the_source_may_hide_fail_the_sync_of_a_validated_topic() {
+    const HIDDEN: &str = "may hide the subjects that topic orders validates";
+    let ((source, create), target) = (restricted_source("read,describe-configs"), standalone(&[]));
+    let strategy = "schema.validation.subject.name.strategy=TopicRecordNameStrategy";
+    admin(&source, &format!("topic alter orders --set schema.validation.value=true --set {strategy}"));
+    let path = create.split("--source-config ").nth(1).unwrap().split(' ').next().unwrap();
+    let registry = format!(
+        "\nschema.registry.url=https://{}\nbasic.auth.credentials.source=SASL_INHERIT\n",
+        source.node.bootstrap
+    );
+    std::fs::write(path, std::fs::read_to_string(path).unwrap() + &registry).unwrap();
+    target.ok(&format!("{create} --sync-offsets=false --sync-schemas"));
+    assert_contains(&target.fails("link sync old"), HIDDEN);
+    admin(&source, "acl allow User:alice describe --topic orders-*");
+    target.ok("link sync old");
 }

@@ -15,7 +15,7 @@ use crate::fleet::{Fleet, wait_until};
 use crate::security::Secured;
 
 /// Returns a source that allows alice these operations on `orders`, and the command that links it as alice.
-fn restricted_source(operations: &str) -> (Secured, String) {
+pub(super) fn restricted_source(operations: &str) -> (Secured, String) {
     let source = Secured::start(&[]);
     create_alice(&source);
     admin(&source, "topic create orders -p 1");
@@ -70,7 +70,7 @@ fn hidden_groups_block_the_promotion() {
     assert_contains(&failed_dry_run(&target, &create), HIDDEN);
     assert_contains(&failed_dry_run(&target, &format!("{create} --groups billing")), "match 'billing'");
     target.ok(&format!("{create} --dry-run --sync-offsets=false"));
-    target.ok(&create);
+    assert_contains(&target.fails(&create), "the link exists, and retries");
     wait_until(HIDDEN, || target.ok("link status old").contains(HIDDEN));
     target.fails("link status old --check");
     let rejection = target.fails("link promote old --topics orders --allow-active-groups");
@@ -273,7 +273,7 @@ fn missing_permissions_on_topics_are_found_before_a_change() {
     let ((source, create), target) = (restricted_source("describe,describe-configs"), standalone(&[]));
     admin(&source, "acl allow User:alice describe --cluster");
     assert_contains(&failed_dry_run(&target, &create), "lacks Read on orders");
-    target.ok(&create);
+    target.fails(&create);
     assert_contains(&target.fails("link recopy old --topics orders --execute"), "lacks Read on orders");
 
     admin(&source, "acl allow User:alice read --topic orders");

@@ -61,6 +61,7 @@ fn credentials_are_rotated_and_never_shown() {
     let (source, bucket) = (Secured::start(&[]), tempfile::tempdir().unwrap());
     create_alice(&source);
     admin(&source, "acl allow User:alice read,describe-configs --topic orders");
+    admin(&source, "acl allow User:alice describe --group *");
     admin(&source, "topic create orders");
     let url = format!("--remote-storage-url=file://{}", bucket.path().display());
     let flags = [url.as_str(), "--log-level=trace", "--audit-topic=changes"];
@@ -116,6 +117,7 @@ fn a_file_on_the_nodes_keeps_credentials_out_of_the_metadata_and_is_reloaded() {
     let source = Secured::start(&[]);
     create_alice(&source);
     admin(&source, "acl allow User:alice read,describe-configs --topic orders");
+    admin(&source, "acl allow User:alice describe --group *");
     admin(&source, "topic create orders");
     source_config(&source, "alice", "marked-secret-of-alice");
     let directory = format!("--link-config-dir={}", source.file("").display());

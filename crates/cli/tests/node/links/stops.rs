@@ -42,6 +42,8 @@ fn a_recreated_topic_is_not_appended_to_its_predecessor() {
 #[test]
 fn records_that_the_source_deleted_first_are_not_skipped() {
     let mut clusters = Clusters::new().linked();
+    // By then, the metadata has the end of the first copy.
+    clusters.target.ok("link status old --wait");
     clusters.target.stop(1);
     clusters.source.produce("orders", "d\ne\n");
     clusters.source.ok("topic trim orders --to-offset 4");
