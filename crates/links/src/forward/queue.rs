@@ -85,6 +85,11 @@ pub(super) struct ForwardEntry {
 }
 
 impl ForwardEntry {
+    /// Returns for how long a slow response is better than another attempt, which only a sequence makes safe.
+    pub(super) fn patience_ms(&self, now_ms: u64) -> u64 {
+        if producer_of(&self.header).is_some() { 0 } else { self.deadline.sent_ms.saturating_sub(now_ms) }
+    }
+
     fn may_be_written(&self) -> bool {
         self.is_uncertain || self.ack.is_some() || self.rejection.is_some()
     }

@@ -1,6 +1,7 @@
 //! Builds the Produce requests for the source's brokers, and validates their responses.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::NodeId;
@@ -33,6 +34,8 @@ pub(super) struct OutboundBatch {
     pub(super) records: Bytes,
     /// The number of records.
     pub(super) count: i32,
+    /// See [`ForwardEntry::patience_ms`](super::queue::ForwardEntry::patience_ms).
+    pub(super) patience_ms: u64,
 }
 
 /// Fills one request per broker with the oldest batches, so that no partition starves. `room` is a broker's window.
@@ -51,6 +54,12 @@ pub(super) fn by_broker(
     }
     requests.retain(|_, (_, request)| !request.is_empty());
     requests.into_iter().map(|(broker, (_, request))| (broker, request)).collect()
+}
+
+/// Returns what a request adds to the connection's timeout. A broker that has only stalled still appends its batches.
+pub(super) fn extra_wait(batches: &[OutboundBatch]) -> Duration {
+    let patience_ms = batches.iter().map(|batch| batch.patience_ms).max().unwrap_or(0);
+    Duration::from_millis(patience_ms.saturating_sub(SOURCE_TIMEOUT_MS as u64))
 }
 
 pub(super) fn produce_request(batches: &[OutboundBatch]) -> ProduceRequest {

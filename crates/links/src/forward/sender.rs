@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use super::backlog::{BatchConfirmation, ForwardBacklog, SharedBacklog, find_duplicate};
 use super::policy::{ForwardPolicy, promoting};
 use super::queue::{RETRY_BACKOFF_MS, SourceVerdict};
-use super::request::{OutboundBatch, PRODUCE_VERSION_MAX, by_broker, produce_request, verdicts};
+use super::request::{OutboundBatch, PRODUCE_VERSION_MAX, by_broker, extra_wait, produce_request, verdicts};
 use super::result::ForwardError;
 use super::window::ForwardWindow;
 use crate::context::LinkContext;
@@ -316,7 +316,8 @@ impl ForwardSender {
                 }
                 let (topic, records, count) =
                     (partition.topic.clone(), batch.records.clone(), batch.header.record_count);
-                batches.push(OutboundBatch { id: entry.id, key, topic, broker, records, count });
+                let (id, patience_ms) = (entry.id, entry.patience_ms(now_ms));
+                batches.push(OutboundBatch { id, key, topic, broker, records, count, patience_ms });
             }
         }
         batches
@@ -381,8 +382,8 @@ async fn produce(
     let mut throttle_ms = 0;
     let (connection, (verdicts, error)) = match connect(&context, &link, broker, idle).await {
         Ok(mut connection) => {
-            let request = produce_request(&batches);
-            let outcome = match connection.call(PRODUCE_VERSION_MAX, Duration::ZERO, move |_| request).await {
+            let (request, wait) = (produce_request(&batches), extra_wait(&batches));
+            let outcome = match connection.call(PRODUCE_VERSION_MAX, wait, move |_| request).await {
                 Ok(response) => {
                     throttle_ms = u64::try_from(response.throttle_time_ms).unwrap_or(0).min(QUOTA_MS_MAX);
                     verdicts(&batches, &response)

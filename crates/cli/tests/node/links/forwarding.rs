@@ -1,5 +1,8 @@
 //! Writes to mirror topics, and to those that are about to be mirrored.
 
+use std::time::Duration;
+
+use chronik_node_launcher::Signal;
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
@@ -35,6 +38,7 @@ fn pipelined_writes_keep_their_order_with_any_acks() {
 fn a_throttle_slows_a_producer_down_without_duplicates() {
     let Clusters { source, target } = &Clusters::new().linked();
     target.ok("link alter old --forward-writes --throttle 100KiB");
+    assert_contains(&target.ok("link status old"), "the throttle also slows down the producers");
     let mut config = ClientConfig::new();
     // With this timeout, the throttle outlasts several attempts.
     config
@@ -47,6 +51,22 @@ fn a_throttle_slows_a_producer_down_without_duplicates() {
     }
     producer.flush(TIMEOUT).unwrap();
     assert_eq!([source, target].map(|fleet| fleet.ok("consume orders").lines().count()), [803; 2]);
+}
+
+#[test]
+fn a_source_that_stalls_for_longer_than_other_requests_wait_gets_no_duplicate() {
+    let Clusters { source, target } = &Clusters::new().linked();
+    target.ok("link alter old --forward-writes");
+    let producer: BaseProducer =
+        ClientConfig::new().set("bootstrap.servers", target.servers()).create().unwrap();
+    producer.send(BaseRecord::<str, str>::to("orders").payload("d")).unwrap();
+    producer.flush(TIMEOUT).unwrap();
+    source.nodes[&1].signal(Signal::STOP);
+    producer.send(BaseRecord::<str, str>::to("orders").payload("e")).unwrap();
+    assert!(producer.flush(Duration::from_secs(17)).is_err());
+    source.nodes[&1].signal(Signal::CONT);
+    producer.flush(TIMEOUT).unwrap();
+    assert_eq!(source.ok("consume orders"), "a\nb\nc\nd\ne\n");
 }
 
 #[test]
