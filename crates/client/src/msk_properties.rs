@@ -75,9 +75,12 @@ impl ClientProperties {
                 && region.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'))
         };
         let region = self.get(REGION).or_else(of_brokers).filter(is_valid);
-        region
-            .map(str::to_owned)
-            .ok_or_else(|| PropertiesError::invalid(REGION, "set the cluster's region, such as eu-west-1"))
+        region.map(str::to_owned).ok_or_else(|| {
+            PropertiesError::invalid(
+                REGION,
+                "it is missing or invalid: set the cluster's region, such as eu-west-1",
+            )
+        })
     }
 }
 

@@ -20,8 +20,11 @@ const NAMES_MAX: usize = 1_000;
 /// Returns whether an active link selects a name. Its source may get that topic later, from a client that has not moved.
 pub(crate) fn is_reserved(context: &LinkContext, log_line: &LogLimiter, name: &str) -> bool {
     let (image, audit_topic) = (context.metadata.image(), context.settings.fixed.audit_topic.as_deref());
-    let link =
-        image.links().find(|link| would_mirror(&image, link, audit_topic, name) && is_active(&image, link));
+    let selects = |link: &Link| {
+        let was_mirrored = link.deleted_topics.contains_key(name) && link.settings.topics.matches(name);
+        was_mirrored || would_mirror(&image, link, audit_topic, name)
+    };
+    let link = image.links().find(|link| selects(link) && is_active(&image, link));
     if let Some(link) = link
         && let Some(suppressed) = log_line.allow(context.node.now_ms())
     {

@@ -180,10 +180,15 @@ pub(crate) fn consumers_notice(
     groups: &[ActiveSourceGroup],
     topics: &[MirrorTopic<'_>],
 ) -> Option<LinkNotice> {
+    groups_notice(consuming(groups, topics))
+}
+
+fn consuming<'a>(
+    groups: &'a [ActiveSourceGroup],
+    topics: &[MirrorTopic<'a>],
+) -> impl Iterator<Item = &'a ActiveSourceGroup> {
     let selected: BTreeSet<&str> = topics.iter().map(|(topic, _)| &*topic.name).collect();
-    groups_notice(
-        groups.iter().filter(|group| group.topics.iter().any(|name| selected.contains(name.as_str()))),
-    )
+    groups.iter().filter(move |group| group.topics.iter().any(|name| selected.contains(name.as_str())))
 }
 
 pub(crate) fn unknown_groups_notice(cause: &str) -> LinkNotice {
@@ -228,11 +233,48 @@ pub(crate) fn namesakes_notice(
     });
     let found = Vec::from_iter(found.cloned());
     let subject = count(found.len() as u64, "topic exists", "topics exist");
+    let replace = match found.iter().find(|name| link.deleted_topics.contains_key(name.as_str())) {
+        Some(name) => format!("then run `chronik link recopy {} --topics {name} --execute`", link.name),
+        None => "which a mirror then replaces".to_owned(),
+    };
     (!found.is_empty()).then(|| {
         LinkNotice::new(
             format!("{subject} in both clusters, so the source's records are not mirrored ({})", names(&found, 0)),
-            "save any local records with `chronik consume`, and delete the local topic, which a mirror then replaces; \
-             or add it to the link's --exclude-topics",
+            format!(
+                "save any local records with `chronik consume`, and delete the local topic, {replace}; or add it to the \
+                 link's --exclude-topics"
+            ),
+        )
+    })
+}
+
+/// Names the link's topics that match `patterns`, and were deleted in this cluster only.
+pub(crate) fn deleted_notice(image: &Image, link: &Link, patterns: &[String]) -> Option<LinkNotice> {
+    let is_requested = requested(patterns);
+    let mut deleted = Vec::from_iter(link.deleted_topics.iter().map(|(name, _)| name.to_string()));
+    deleted.retain(|name| {
+        image.topic(name).is_none() && link.settings.topics.matches(name) && is_requested(name)
+    });
+    let subject = count(deleted.len() as u64, "topic was", "topics were");
+    (!deleted.is_empty()).then(|| {
+        LinkNotice::new(
+            format!("{subject} deleted in this cluster, and not promoted ({})", names(&deleted, 0)),
+            format!("to mirror one again, run `chronik link recopy {} --topics TOPIC`", link.name),
+        )
+    })
+}
+
+/// Names those of `groups` that have committed in one of `topics`.
+pub(crate) fn new_groups_notice(
+    groups: &[ActiveSourceGroup],
+    topics: &[MirrorTopic<'_>],
+) -> Option<LinkNotice> {
+    let ids = Vec::from_iter(consuming(groups, topics).map(|group| group.group.clone()));
+    let subject = count(ids.len() as u64, "group has", "groups have");
+    (!ids.is_empty()).then(|| {
+        LinkNotice::new(
+            format!("{subject} just committed at the source for the first time ({})", names(&ids, 0)),
+            "if such a group is still running there, move it to this cluster",
         )
     })
 }

@@ -78,6 +78,8 @@ pub(crate) struct ControllerReport {
     pub(crate) groups: Vec<ActiveSourceGroup>,
     /// The groups whose offsets have recently changed at the source, unless they have been used in this cluster.
     pub(crate) committing: Vec<ActiveSourceGroup>,
+    /// The groups without members whose first commit at the source is recent.
+    pub(crate) new_groups: Vec<ActiveSourceGroup>,
     /// Whether `groups` may lack some that the link's principal may not describe.
     pub(crate) hides_groups: bool,
     /// The groups that lack an offset that they have at the source, by topic name.

@@ -210,8 +210,8 @@ async fn recopy(
 ) -> Audited<LinkPlan> {
     let mut what =
         format!("recopy link {name}{}: topics={}", dry_run_mark(request.dry_run), request.topics.join(","));
-    if !request.partitions.is_empty() {
-        what += &format!(", partitions={:?}", request.partitions);
+    if let Some(partitions) = &request.partitions {
+        what += &format!(", partitions={partitions:?}");
     }
     audited(what, links.recopy(&name, request).await)
 }

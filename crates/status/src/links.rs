@@ -417,7 +417,7 @@ impl MirrorTopicStatus {
     pub fn skipped_notice(&self) -> Option<String> {
         (self.skipped_offsets > 0).then(|| {
             let offsets = count(self.skipped_offsets, "offset", "offsets");
-            format!("the first copy of {} skipped {offsets}, which the source deleted first", self.topic)
+            format!("the copy of {} skipped {offsets}, which the source deleted first", self.topic)
         })
     }
 }
@@ -499,8 +499,8 @@ pub struct LinkRecopyRequest {
     /// The exact topic names.
     pub topics: Vec<String>,
     /// Copies only these stopped partitions of one topic, whose mirrored records the source must have deleted.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub partitions: Vec<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partitions: Option<Vec<i32>>,
     /// Only report what would be copied.
     pub dry_run: bool,
 }

@@ -116,7 +116,7 @@ pub async fn sync(api: &LinkApi<'_>, name: &str) -> anyhow::Result<()> {
 pub async fn recopy(api: &LinkApi<'_>, args: &RecopyArgs) -> anyhow::Result<()> {
     let request = LinkRecopyRequest {
         topics: args.topics.clone(),
-        partitions: args.partitions.clone(),
+        partitions: Some(args.partitions.clone()).filter(|partitions| !partitions.is_empty()),
         dry_run: !args.execute,
     };
     let plan: LinkPlan = api.change(HttpMethod::POST, &format!("/{}/recopy", args.name), &request).await?;

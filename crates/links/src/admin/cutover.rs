@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_base::{Timestamp, TopicId, Uuid};
+use chronik_base::{Timestamp, TopicId};
 use chronik_meta::{Image, Link, LinkCommand, MirrorState, MirrorTransition};
 use chronik_status::{
     CUTOVER_TIMEOUT_DEFAULT_MS, CUTOVER_TIMEOUT_MAX_MS, CutoverRequest, CutoverResponse, LinkNotice,
@@ -15,8 +15,8 @@ use super::late_writes::{count_late_writes, unknown_writes_notice};
 use super::lookup::{commit_current, find_link, find_topics, latest_image, latest_report};
 use super::producers::await_quiet;
 use crate::blockers::{
-    consumers_notice, namesakes_notice, paused_notice, schemas_notice, stop_notice, unknown_groups_notice,
-    unmirrored_notice,
+    consumers_notice, deleted_notice, namesakes_notice, new_groups_notice, paused_notice, schemas_notice,
+    stop_notice, unknown_groups_notice, unmirrored_notice,
 };
 use crate::calls::ControllerCall;
 use crate::context::{LinkContext, MirrorTopic};
@@ -98,8 +98,11 @@ pub(crate) async fn promote(
     let mut response = response?;
     response.notices.extend(diverged.into_iter().map(|notice| LinkNotice::new(notice.what, CHECK_OFFSETS)));
     response.notices.extend(left_behind.into_notices());
+    let report = latest_report(controller, link).await;
+    response.notices.extend(new_groups_notice(&report.new_groups, &topics).filter(|_| !allows_active_groups));
+    response.notices.extend(deleted_notice(&image, link, &request.topics));
     if topics.len() < ids.len() {
-        report_late_writes(context, link, &ids, latest_report(controller, link).await, &mut response).await;
+        report_late_writes(context, link, &ids, report, &mut response).await;
     }
     Ok(response)
 }
@@ -251,17 +254,21 @@ async fn check_findings(
     request: &CutoverRequest,
     limit: Duration,
 ) -> Result<(), LinkError> {
-    let Some((link, _)) = known_blocker(controller, name, request).await? else { return Ok(()) };
-    let _ = timeout(limit, controller.call::<()>(ControllerCall::SyncAll { link: link.0 })).await;
-    reject(known_blocker(controller, name, request).await?.map(|(_, blocker)| blocker))
+    let link = find_link(&*latest_image(&controller.context).await, name)?.clone();
+    // A group may be behind the start time, which no drain corrects.
+    if known_blocker(controller, name, request).await?.is_none() && link.settings.start_ms.is_none() {
+        return Ok(());
+    }
+    let _ = timeout(limit, controller.call::<()>(ControllerCall::SyncAll { link: link.id.0 })).await;
+    reject(known_blocker(controller, name, request).await?)
 }
 
-/// Returns the link's id, with a requested topic that has no mirror, lacks a group's offset or its schemas, or still gets commits.
+/// Describes a requested topic that has no mirror, lacks a group's offset or its schemas, or still gets commits.
 async fn known_blocker(
     controller: &LinkController,
     name: &str,
     request: &CutoverRequest,
-) -> Result<Option<(Uuid, LinkNotice)>, LinkError> {
+) -> Result<Option<LinkNotice>, LinkError> {
     let (image, patterns) = (latest_image(&controller.context).await, &request.topics);
     let link = find_link(&image, name)?;
     let mut topics = match find_topics(&image, link, patterns) {
@@ -278,7 +285,7 @@ async fn known_blocker(
         .or_else(|| topics.iter().find_map(|(topic, _)| report.offsets_blocker(link, &topic.name)))
         .or_else(|| topics.iter().find_map(|(topic, _)| schemas_notice(link, topic)))
         .or_else(|| consumers_notice(&report.committing, &topics).filter(|_| !request.allow_active_groups));
-    Ok(blocker.map(|blocker| (link.id, blocker)))
+    Ok(blocker)
 }
 
 /// Finds the topics that a pattern would omit because the link has not synced since their creation.

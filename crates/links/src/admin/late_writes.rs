@@ -23,7 +23,7 @@ pub(super) async fn count_late_writes(
 ) -> Option<String> {
     let (image, wall_ms) = (context.metadata.image(), context.node.wall_ms());
     let (late, failure) = match (paused_notice(link), context.sources.of(link)) {
-        (Some(paused), _) => (BTreeMap::new(), Some(paused.to_string())),
+        (Some(paused), _) => (BTreeMap::new(), Some(paused.what)),
         (None, Err(error)) => (BTreeMap::new(), Some(error.to_string())),
         (None, Ok(source)) => timeout(TIMEOUT, late_writes(&image, link, &source, wall_ms))
             .await

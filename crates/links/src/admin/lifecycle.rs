@@ -217,7 +217,7 @@ async fn resume_partitions(context: &LinkContext, link: &Link) -> Result<(), Lin
     Ok(())
 }
 
-/// Returns the late writes, which nothing reports afterwards.
+/// Describes the records that only the source has, which nothing reports afterwards.
 pub(crate) async fn delete(controller: &LinkController, name: &str) -> Result<Vec<LinkNotice>, LinkError> {
     let (context, image) = (&*controller.context, latest_image(&controller.context).await);
     let link = find_link(&image, name)?;
@@ -230,7 +230,10 @@ pub(crate) async fn delete(controller: &LinkController, name: &str) -> Result<Ve
     let is_watched =
         image.topics_of_link(link.id).any(|(_, linked)| watched_since(linked, wall_ms).is_some());
     let unknown = failure.filter(|_| is_watched).map(|cause| unknown_writes_notice(&cause));
-    Ok(report.late_writes.iter().map(|(topic, writes)| writes.notice(topic)).chain(unknown).collect())
+    let unmirrored = report.unmirrored_notices(&image, link, &[]).into_iter();
+    let unmirrored = unmirrored.map(|notice| LinkNotice::new(notice.what, ""));
+    let late = report.late_writes.iter().map(|(topic, writes)| writes.notice(topic));
+    Ok(late.chain(unknown).chain(unmirrored).collect())
 }
 
 /// Rejects a start time that the cluster cannot store, or that was given in another unit.
@@ -240,6 +243,11 @@ fn check_start_time(context: &LinkContext, image: &Image, changes: &LinkChanges)
     if time_ms > context.node.wall_ms() + DAY_MS {
         return Err(LinkErrorKind::Invalid.error(format!(
             "the start time {time_ms} is in the future: give a past one, in milliseconds since the Unix epoch"
+        )));
+    }
+    if (1_000_000_000..100_000_000_000).contains(&time_ms) {
+        return Err(LinkErrorKind::Invalid.error(format!(
+            "the start time {time_ms} looks like seconds: give milliseconds since the Unix epoch"
         )));
     }
     check_level(image, FIRST_COPY_LEVEL, "start times")

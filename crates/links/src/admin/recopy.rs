@@ -22,9 +22,9 @@ pub(crate) async fn recopy(
 ) -> Result<LinkPlan, LinkError> {
     let image = latest_image(context).await;
     let link = find_link(&image, name)?;
-    let may_delete = context.settings.now().config.delete_topic_enable || !request.partitions.is_empty();
+    let may_delete = context.settings.now().config.delete_topic_enable || request.partitions.is_some();
     let names = check_recopy(&image, link, &request.topics, may_delete)?;
-    if !request.partitions.is_empty() {
+    if request.partitions.is_some() {
         return recopy_partitions(context, &image, link, &names, &request).await;
     }
     let source = context.sources.of(link)?;
@@ -116,7 +116,12 @@ async fn recopy_partitions(
     let mirror = image.topic(name).and_then(|topic| Some((topic, image.linked_topic(&topic.id)?)));
     let mirror @ (topic, _) =
         mirror.ok_or_else(|| unchanged(&format!("topic {name} was deleted: omit --partitions")))?;
-    let indexes = Vec::from_iter(BTreeSet::from_iter(request.partitions.iter().copied()));
+    let indexes = Vec::from_iter(BTreeSet::from_iter(request.partitions.iter().flatten().copied()));
+    if indexes.is_empty() {
+        return Err(
+            LinkErrorKind::Invalid.error("partitions is empty: omit it to copy the whole topic again")
+        );
+    }
     let ends = indexes.iter().map(|index| stopped_end(mirror, *index)).collect::<Result<Vec<_>, _>>()?;
     let source = context.sources.of(link)?;
     let metadata = from_source(source.metadata(Some(names))).await??;

@@ -155,7 +155,7 @@ impl LinkController {
         match call {
             ControllerCall::Report { link } => {
                 if let Some(syncer) = self.syncer(Uuid(link)) {
-                    syncer.refresh_groups().await;
+                    syncer.refresh().await;
                 }
                 json_payload(&self.report(Uuid(link)).ok_or_else(|| self.not_leader()))
             }

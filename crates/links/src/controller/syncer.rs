@@ -17,7 +17,7 @@ use super::clients::{active_groups, late_writes};
 use super::topics::{REFRESHED_MAX, TopicFollower};
 use crate::broker_api::{SchemaSync, SchemaSyncMode};
 use crate::context::{LinkContext, MirrorTopic};
-use crate::report::{ControllerFaults, ControllerReport, GROUP_SYNCS, MirrorReports};
+use crate::report::{ControllerFaults, ControllerReport, MirrorReports};
 use crate::reporter::MirrorReporter;
 use crate::source::Source;
 use crate::sync::{
@@ -37,7 +37,10 @@ pub(super) const ALL_SYNCS: [LinkSyncKind; 6] = [
 /// The bounds of the time between two records that a mirror has caught up.
 const CAUGHT_UP_STEP_MIN_MS: i64 = 1_000;
 const CAUGHT_UP_STEP_MAX_MS: i64 = 300_000;
-/// The age from which a status repeats the syncs that find the source's groups, and how long it waits for them.
+/// The syncs that find the source's topics and groups.
+const REFRESHED_SYNCS: [LinkSyncKind; 3] =
+    [LinkSyncKind::Topics, LinkSyncKind::Offsets, LinkSyncKind::Clients];
+/// The age from which a status repeats those, and how long it waits for them.
 const REFRESH_AGE_MS: u64 = 10_000;
 const REFRESH_WAIT: Duration = Duration::from_secs(1);
 const REFRESH_POLL: Duration = Duration::from_millis(20);
@@ -74,9 +77,10 @@ pub(super) struct LinkSyncer {
     schemas: SchemaSlot,
     /// Held while a sync of that kind runs.
     running: BTreeMap<LinkSyncKind, AsyncMutex<()>>,
-    /// Ends the pauses of the [`GROUP_SYNCS`].
+    /// Ends the pauses of the [`REFRESHED_SYNCS`].
     refresh: Notify,
     progress: Mutex<GroupProgress>,
+    first_commits: Mutex<GroupProgress>,
     topics: AsyncMutex<TopicFollower>,
     offsets: AsyncMutex<OffsetSync>,
     /// The latest result of each kind, and the monotonic time of its last success.
@@ -96,6 +100,7 @@ impl LinkSyncer {
             running: ALL_SYNCS.map(|kind| (kind, AsyncMutex::new(()))).into(),
             refresh: Notify::new(),
             progress: Mutex::default(),
+            first_commits: Mutex::default(),
             topics: AsyncMutex::default(),
             offsets: AsyncMutex::default(),
             results: Mutex::default(),
@@ -113,6 +118,7 @@ impl LinkSyncer {
         let Some(link) = self.current() else { return report };
         if link.settings.syncs_offsets {
             report.committing = self.committing_groups();
+            report.new_groups = self.first_commits.lock().clone().into_active(now_ms);
         }
         let results = self.results.lock();
         for (_, (status, success_ms)) in results.iter().filter(|(kind, _)| is_enabled(&link, **kind)) {
@@ -127,15 +133,15 @@ impl LinkSyncer {
         self.progress.lock().clone().into_active(self.context.node.now_ms())
     }
 
-    /// Looks for the source's groups again if the sync interval is too long for a status, and waits briefly.
-    pub(super) async fn refresh_groups(&self) {
+    /// Looks for the source's topics and groups again if the sync interval is too long for a status, and waits briefly.
+    pub(super) async fn refresh(&self) {
         let Some(link) = self.current() else { return };
         if link.settings.paused || link.settings.sync_interval_ms <= REFRESH_AGE_MS {
             return;
         }
         let is_stale = || {
             let (results, now_ms) = (self.results.lock(), self.context.node.now_ms());
-            let kinds = GROUP_SYNCS.into_iter().filter(|kind| is_enabled(&link, *kind));
+            let kinds = REFRESHED_SYNCS.into_iter().filter(|kind| is_enabled(&link, *kind));
             kinds
                 .filter_map(|kind| results.get(&kind)?.1)
                 .any(|at_ms| now_ms.saturating_sub(at_ms) > REFRESH_AGE_MS)
@@ -161,7 +167,7 @@ impl LinkSyncer {
             tokio::select! {
                 biased;
                 () = self.pause(&link) => {}
-                () = self.refresh.notified(), if GROUP_SYNCS.contains(&kind) => {}
+                () = self.refresh.notified(), if REFRESHED_SYNCS.contains(&kind) => {}
             }
         }
     }
@@ -258,8 +264,13 @@ impl LinkSyncer {
             (findings.differing_groups, findings.failed_groups) =
                 (offsets.differing.clone(), offsets.failed.clone());
         }
-        *self.progress.lock() = offsets.progress.clone();
+        self.record_commits(&offsets);
         LinkSyncStatus { error: status.error.or(failures.into_iter().next()), ..status }
+    }
+
+    fn record_commits(&self, offsets: &OffsetSync) {
+        *self.progress.lock() = offsets.progress.clone();
+        *self.first_commits.lock() = offsets.first_commits.clone();
     }
 
     /// Syncs what clients need to use promoted topics. Quotas are not essential, so their error is only recorded.
@@ -289,7 +300,7 @@ impl LinkSyncer {
         let mut offsets = self.offsets.lock().await;
         let bounds = offset_bounds(topics, reports);
         let (status, missing) = offsets.run(&self.context, link, source, &bounds, LinkSyncCause::Final).await;
-        *self.progress.lock() = offsets.progress.clone();
+        self.record_commits(&offsets);
         status.error.or_else(|| missing.values().next().map(ToString::to_string))
     }
 

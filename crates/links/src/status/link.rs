@@ -10,7 +10,7 @@ use chronik_status::{
 
 use super::lag::total_lag;
 use super::topic::LinkView;
-use crate::blockers::{groups_notice, hidden_groups_notice, paused_notice};
+use crate::blockers::{groups_notice, hidden_groups_notice, new_groups_notice, paused_notice};
 use crate::context::MirrorTopic;
 use crate::controller::watched_since;
 use crate::report::GROUP_SYNCS;
@@ -106,6 +106,14 @@ pub(crate) fn link_status(
 /// Returns the latest syncs. Those that have ended name the mirrors that were created since.
 fn syncs(view: &LinkView<'_>, selected: &[MirrorTopic<'_>]) -> Vec<LinkSyncStatus> {
     let mut syncs = view.controller.syncs.clone();
+    for sync in &mut syncs {
+        let notice = match sync.kind {
+            LinkSyncKind::Topics => throttle_notice(view.link),
+            LinkSyncKind::Offsets => new_groups_notice(&view.controller.new_groups, selected),
+            _ => None,
+        };
+        notice.into_iter().for_each(|notice| sync.note(notice));
+    }
     let later =
         selected.iter().filter(|(_, linked)| view.link.stays_promoted && linked.state.follows_source());
     let later: Vec<String> = later.map(|(topic, _)| topic.name.to_string()).collect();
@@ -126,6 +134,15 @@ fn syncs(view: &LinkView<'_>, selected: &[MirrorTopic<'_>]) -> Vec<LinkSyncStatu
         ));
     }
     syncs
+}
+
+fn throttle_notice(link: &Link) -> Option<LinkNotice> {
+    (link.settings.forwards_writes && link.settings.throttle_bytes_per_second.is_some()).then(|| {
+        LinkNotice::new(
+            "the throttle also slows down the producers whose writes are forwarded",
+            format!("after the first copy, lift it with `chronik link alter {} --throttle 0`", link.name),
+        )
+    })
 }
 
 fn groups_of(view: &LinkView<'_>, selected: &[MirrorTopic<'_>]) -> Vec<ActiveSourceGroup> {
@@ -155,7 +172,8 @@ fn link_blockers(view: &LinkView<'_>) -> Vec<LinkNotice> {
     needed.dedup();
     let (mut blockers, sync_now) = (Vec::new(), format!("run `chronik link sync {}`", view.link.name));
     // A failed sync blocks only the topics that it concerns.
-    if view.controller.sync(LinkSyncKind::Topics).is_none() {
+    let is_overdue = |sync: &LinkSyncStatus| sync.error.is_none() && sync.success_age_ms > Some(OVERDUE_MS);
+    if view.controller.sync(LinkSyncKind::Topics).is_none_or(is_overdue) {
         blockers.push(LinkNotice::new("the source's topics are unknown", &sync_now));
     }
     // Otherwise the offset sync fails.

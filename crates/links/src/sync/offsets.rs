@@ -14,7 +14,7 @@ use super::offset_plan::{
     OffsetBounds, OffsetPlanner, SelectedGroups, diverged_notice, following_notice, further_notice,
     local_notice, missing_notice, omitted_notice, remedy,
 };
-use super::progress::{CommitCadence, GroupProgress};
+use super::progress::{CommitCadence, FIRST_COMMIT_MS, GroupProgress};
 use super::retry::{LinkSyncCause, LinkSyncRetry, RETRY_PAUSE};
 use super::visibility::hidden_groups;
 use crate::context::LinkContext;
@@ -33,6 +33,10 @@ pub(crate) struct OffsetSync {
     last: BTreeMap<String, (BTreeMap<TopicPartition, i64>, CommitCadence)>,
     /// The recent commits of the groups that have not been used in this cluster.
     pub(crate) progress: GroupProgress,
+    /// The recent first commits of groups without members. A single commit may be a reset, so they block nothing.
+    pub(crate) first_commits: GroupProgress,
+    /// Whether a sync has seen all groups, so that any other is new.
+    knows_groups: bool,
     /// The groups that no longer follow the source although they have not moved, by id. They outlast its failure.
     pub(crate) diverged: BTreeMap<String, LinkNotice>,
     /// How the groups that have been used here differ from the source's otherwise, by id.
@@ -95,6 +99,7 @@ impl OffsetSync {
         }
         if round.status.error.is_none() {
             self.failed.clear();
+            self.knows_groups = true;
         }
         self.failed.retain(|id, _| !round.following.contains(id) && link.settings.groups.matches(id));
         // A source that is lost lists no groups.
@@ -104,6 +109,7 @@ impl OffsetSync {
         self.failed.append(&mut round.failed);
         let is_following = |id: &str| self.last.contains_key(id) && !round.local.contains_key(id);
         self.progress.retain(context.node.now_ms(), is_following);
+        self.first_commits.retain(context.node.now_ms(), is_following);
         (round.status, round.missing)
     }
 
@@ -120,6 +126,11 @@ impl OffsetSync {
         last.retain(|key, _| commits.contains_key(key));
         if has_members || !is_known {
             *cadence = CommitCadence::new(now_ms);
+        }
+        if self.knows_groups && !is_known && !has_members {
+            for key in commits.keys() {
+                self.first_commits.record(id, &key.topic, now_ms + FIRST_COMMIT_MS);
+            }
         }
         let mut active_ms = None;
         for (key, commit) in commits {

@@ -16,6 +16,8 @@ const FIRST_PAUSE_MS_MIN: u64 = 30_000;
 const PAUSE_MS_MAX: u64 = 15 * 60_000;
 /// The interval that is assumed after such a pause, at most.
 const USUAL_INTERVAL_MS: u64 = 60_000;
+/// For this long after a group's first commit, a second one would not be late.
+pub(super) const FIRST_COMMIT_MS: u64 = USUAL_INTERVAL_MS * 3 / 2 + PAUSE_MS_MIN;
 
 /// The pauses between the commits of a group without members.
 #[derive(Clone, Copy, Default)]

@@ -19,7 +19,7 @@ fn a_first_copy_skips_what_the_source_deletes_first() {
     clusters.wait_mirrored("orders");
     wait_until("the offsets are counted", || clusters.orders().skipped_offsets == 2);
     start(&mut clusters.target, &[]);
-    assert_contains(&clusters.target.ok("link status old"), "the first copy of orders skipped 2 offsets");
+    assert_contains(&clusters.target.ok("link status old"), "the copy of orders skipped 2 offsets");
     assert_eq!(orders_by_offset(&clusters.target), "5:f,");
 }
 
@@ -69,7 +69,7 @@ fn a_start_time_leaves_history_behind_but_no_waiting_group() {
     });
     assert_contains(
         &target.fails("link promote old --topics orders"),
-        "group billing would skip from offset 1 to 3",
+        "nothing was promoted: group billing would skip from offset 1 to 3",
     );
     commit(source, "billing", 3);
     target.ok("link promote old --topics * --allow-active-groups --allow-active-producers");

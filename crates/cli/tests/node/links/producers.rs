@@ -6,9 +6,9 @@ use std::time::Duration;
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
-use super::{Clusters, TIMEOUT, assert_contains};
+use super::{Clusters, TIMEOUT, assert_contains, commit};
 use crate::common::stderr;
-use crate::fleet::Fleet;
+use crate::fleet::{Fleet, wait_until};
 
 /// Runs `work` while a producer writes to `orders` at this interval.
 fn while_writing(source: &Fleet, interval: Duration, work: impl FnOnce()) {
@@ -76,4 +76,39 @@ fn a_topic_in_both_clusters_blocks_the_promotion_until_it_is_mirrored() {
     target.ok("link delete old");
     target.ok(&format!("link create new --from {} --topics *", clusters.source.address(1)));
     assert!(!target.ok("link status new").contains("both clusters"));
+}
+
+#[test]
+fn the_name_of_a_deleted_mirror_stays_reserved_and_reported() {
+    let clusters = Clusters::new();
+    clusters.source.produce("payments", "x\n");
+    let Clusters { target, .. } = &clusters.linked();
+    target.ok("topic delete payments");
+    let producer: BaseProducer =
+        ClientConfig::new().set("bootstrap.servers", target.servers()).create().unwrap();
+    producer.client().fetch_metadata(Some("payments"), TIMEOUT).unwrap();
+    target.ok("topic create payments");
+    target.ok("link sync old");
+    assert_contains(&target.fails("link status old --check"), "link recopy old --topics payments --execute");
+    target.ok("topic delete payments");
+    let promoted = target.attempt("link promote old --topics *");
+    let printed = String::from_utf8_lossy(&promoted.stdout).into_owned() + &stderr(&promoted);
+    assert_contains(&printed, "1 topic was deleted in this cluster, and not promoted (payments)");
+    target.ok("topic create payments");
+    target.ok("link sync old");
+    assert_contains(&stderr(&target.attempt("link delete old")), "1 topic exists in both clusters");
+}
+
+#[test]
+fn a_status_finds_new_topics_and_groups_despite_a_long_sync_interval() {
+    let Clusters { source, target } = &Clusters::new().linked();
+    target.ok("link alter old --sync-interval 1h");
+    target.ok("link sync old");
+    source.produce("payments", "x\n");
+    commit(source, "flink", 1);
+    wait_until("the status has both", || {
+        let status = target.ok("link status old");
+        status.contains("payments")
+            && status.contains("just committed at the source for the first time (flink)")
+    });
 }
