@@ -53,6 +53,12 @@ pub struct CompatibilityVerdict {
     pub messages: Vec<String>,
 }
 
+#[derive(Deserialize)]
+struct IdUse {
+    subject: String,
+    version: i32,
+}
+
 impl From<FetchedSchema> for SchemaDefinition {
     fn from(found: FetchedSchema) -> Self {
         let reference = |ReferenceJson { name, subject, version }| SchemaReference {
@@ -99,6 +105,37 @@ impl SchemaRegistry {
         let version = version.map_or_else(|| "latest".to_owned(), |version| version.to_string());
         let path = format!("/subjects/{}/versions/{version}?deleted={with_deleted}", encoded(subject));
         self.find_version(subject, &path, None).await
+    }
+
+    /// Fetches all fields of a version, even of a soft-deleted one. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    /// Fails if the request fails.
+    pub async fn whole_version<T: serde::de::DeserializeOwned>(
+        &self,
+        subject: &str,
+        version: i32,
+    ) -> Result<Option<T>, HttpError> {
+        let path = format!("/subjects/{}/versions/{version}?deleted=true", encoded(subject));
+        known(self.send_request(&path, None).await)
+    }
+
+    /// Lists the subjects and version numbers that have an id, including soft-deleted ones.
+    ///
+    /// # Errors
+    /// Fails if the request fails.
+    pub async fn uses_of(&self, id: i32) -> Result<Vec<(String, i32)>, HttpError> {
+        let path = format!("/schemas/ids/{id}/versions?deleted=true");
+        let uses: Vec<IdUse> = known(self.send_request(&path, None).await)?.unwrap_or_default();
+        Ok(uses.into_iter().map(|found| (found.subject, found.version)).collect())
+    }
+
+    /// Fetches all fields of the schema with an id.
+    ///
+    /// # Errors
+    /// Fails if the request fails, or the id does not exist.
+    pub async fn whole_schema(&self, id: i32) -> Result<serde_json::Map<String, Value>, HttpError> {
+        self.send_request(&format!("/schemas/ids/{id}"), None).await
     }
 
     /// Fetches the schema with an id. Returns `None` if it does not exist.
@@ -162,11 +199,6 @@ impl SchemaRegistry {
     /// # Errors
     /// Fails if the request fails.
     pub async fn version_with_id(&self, id: i32, subject: &str) -> Result<Option<SubjectSchema>, HttpError> {
-        #[derive(Deserialize)]
-        struct IdUse {
-            subject: String,
-            version: i32,
-        }
         let path = format!("/schemas/ids/{id}/versions?subject={}&deleted=true&limit=1", encoded(subject));
         match known(self.send_request::<Vec<IdUse>>(&path, None).await)?.unwrap_or_default().first() {
             Some(found) => self.version(&found.subject, Some(found.version), true).await,

@@ -48,6 +48,36 @@ impl InProcessRoutes for MockRegistry {
     }
 }
 
+/// Lists schemas without their subjects, as Apicurio Registry does. Subject `s0` is soft-deleted, and version 1 of the
+/// others.
+#[derive(Debug)]
+struct TerseRegistry {
+    subjects: usize,
+}
+
+impl InProcessRoutes for TerseRegistry {
+    fn send(&self, _: Method, path: &str, _: Bytes) -> BoxFuture<io::Result<(StatusCode, Bytes)>> {
+        let body = match Vec::from_iter(path.split(['/', '?']).skip(1))[..] {
+            ["schemas", _] => json!([{"schema": "\"string\""}]),
+            ["subjects", _] => (0..self.subjects).map(|index| format!("s{index}")).collect(),
+            ["subjects", _, "versions", "deleted=true"] => json!([1, 2]),
+            ["subjects", "s0", "versions", ..] => json!({"error_code": 40401}),
+            ["subjects", _, "versions", _] => json!([2]),
+            ["schemas", "ids", "3", "versions", _] => json!([{"subject": "s0", "version": 1}]),
+            ["schemas", "ids", "7", "versions", _] => json!([{"subject": "s0", "version": 2}]),
+            ["schemas", "ids", _, "versions", _] => json!({"error_code": 40403}),
+            ["schemas", "ids", id] => json!({"schema": version("", 0, id.parse().unwrap())["schema"]}),
+            ["subjects", subject, "versions", number, _] => {
+                let number = number.parse().unwrap();
+                version(subject, number, number + 6)
+            }
+            _ => json!({"compatibilityLevel": "NONE"}),
+        };
+        let status = if body.get("error_code").is_some() { StatusCode::NOT_FOUND } else { StatusCode::OK };
+        Box::pin(std::future::ready(Ok((status, Bytes::from(body.to_string())))))
+    }
+}
+
 fn source(versions: &[Value], configs: Value) -> SchemaRegistry {
     SchemaRegistry::within(Arc::new(MockRegistry { versions: versions.to_vec(), configs }))
 }
@@ -99,6 +129,17 @@ async fn versions_deletions_and_configs_follow_and_only_changes_are_written() {
     versions[1]["hidden"] = true.into();
     registry.copy_from(&source(&versions, json!({"/config": "FULL"})), None, false).await.unwrap();
     assert_eq!(stored(&registry, "a").await, (vec![(1, 7, false), (3, 9, true)], "FULL"));
+}
+
+#[tokio::test]
+async fn a_registry_without_a_usable_list_is_read_by_subject() {
+    let registry = Registry::new(Box::new(InMemory::default()));
+    let terse = |subjects| SchemaRegistry::within(Arc::new(TerseRegistry { subjects }));
+    assert_eq!(registry.copy_from(&terse(2), None, false).await.unwrap().versions, 4);
+    assert_eq!(stored(&registry, "s1").await, (vec![(1, 7, true), (2, 8, false)], "NONE"));
+    assert_eq!(stored(&registry, "s0").await.0, [(1, 3, true), (2, 7, true)]);
+    let cut = registry.copy_from(&terse(1_000), None, false).await.unwrap_err();
+    assert!(cut.to_string().contains("may have cut its list"), "{cut}");
 }
 
 #[tokio::test]
