@@ -25,7 +25,14 @@ pub async fn hint(client: &Client, code: i16, name: &str) -> Option<String> {
 /// The topic is missing. The error suggests a similar name.
 pub async fn topic(client: &Client, name: &str, create: bool) -> Result<TopicMetadata, ClientError> {
     let found = client.topic(name, create).await;
-    with_hint(client, name, found).await
+    let mut found = with_hint(client, name, found).await;
+    if let Err(ClientError::Refused { code, message: Some(message), .. }) = &mut found
+        && create
+        && *code == ErrorCode::UnknownTopicOrPartition.code()
+    {
+        *message += " (auto-creation is off, or a cluster link selects this name)";
+    }
+    found
 }
 
 /// Adds a name suggestion to an outcome that failed because the topic is missing.

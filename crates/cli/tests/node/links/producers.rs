@@ -84,9 +84,7 @@ fn the_name_of_a_deleted_mirror_stays_reserved_and_reported() {
     clusters.source.produce("payments", "x\n");
     let Clusters { target, .. } = &clusters.linked();
     target.ok("topic delete payments");
-    let producer: BaseProducer =
-        ClientConfig::new().set("bootstrap.servers", target.servers()).create().unwrap();
-    producer.client().fetch_metadata(Some("payments"), TIMEOUT).unwrap();
+    assert_contains(&target.fails("produce payments --timeout 3"), "a cluster link selects this name");
     target.ok("topic create payments");
     target.ok("link sync old");
     assert_contains(&target.fails("link status old --check"), "link recopy old --topics payments --execute");
