@@ -7,11 +7,13 @@ use crate::progress::Activity;
 use crate::test_build::TestBuild;
 use crate::{link_benchmark, maven, shell};
 use anyhow::{Context, Result, ensure};
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 const NAME: &str = "links";
 const VERSIONS: [&str; 4] = ["2.1.1", "2.8.2", "3.9.1", KAFKA_VERSION];
 
+const REGISTRY: maven::Artifact = ("io.apicurio", "apicurio-registry-app", "3.3.3");
 /// These shorten the waits for internal topics, groups, compaction and elections.
 const KAFKA_SETTINGS: [&str; 7] = [
     "offsets.topic.num.partitions=1",
@@ -37,6 +39,9 @@ pub struct Args {
     /// Also moves a Streams application and, before Kafka 3.0, tests the old message formats.
     #[arg(long)]
     long: bool,
+    /// Tests a source of three brokers instead: OAUTHBEARER, a schema registry, retention, a throttle and an outage.
+    #[arg(long, conflicts_with_all = ["long", "kafka_version", "benchmark"])]
+    three_brokers: bool,
     /// Benchmarks a link beside MirrorMaker 2 instead, at this share of the full size (default: 100).
     /// Without --binary, builds the release binary.
     #[arg(long, value_name = "PERCENT", num_args = 0..=1, default_missing_value = "100")]
@@ -59,17 +64,21 @@ pub fn run(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Runs all cases with each version of Kafka.
+/// Runs the migrations with each version of Kafka, and the source of three brokers.
 pub fn long_suite(broker: &Path) -> Outcome {
     let mut total = Outcome::default();
     for version in VERSIONS {
         let args = Args { kafka_version: Some(version.to_owned()), long: true, ..Args::default() };
         total.merge(outcome(&args, broker));
     }
+    total.merge(outcome(&Args { three_brokers: true, ..Args::default() }, broker));
     total
 }
 
 fn outcome(args: &Args, broker: &Path) -> Outcome {
+    if args.three_brokers {
+        return Outcome::of(&format!("{NAME} from three brokers"), || test_three_brokers(args, broker));
+    }
     let name =
         args.kafka_version.as_ref().map_or(NAME.to_owned(), |version| format!("{NAME} from {version}"));
     Outcome::of(&name, || migrate(args, broker))
@@ -96,15 +105,38 @@ fn migrate(args: &Args, broker: &Path) -> Result<Outcome> {
     drop(starting);
     let pid = kafka.nodes().last().and_then(|node| node.pid()).context("Kafka node 2 is not running")?;
 
-    let mut suite = ClientSuite::of_script(NAME, shell::root()?.join("tests/clients/links/test.sh"));
-    suite.variables = vec![
+    let variables = vec![
         ("SOURCE_BOOTSTRAP", kafka.bootstrap().into()),
         ("SOURCE_VERSION", version.into()),
         ("SOURCE_NODE_2_PID", pid.to_string().into()),
         ("CLIENT_JARS", jars.into()),
-        ("RUN_DIRECTORY", directory.clone().into()),
         ("LONG", if args.long { "1" } else { "" }.into()),
     ];
+    run_suite(variables, &directory, broker)
+}
+
+/// The tests start these brokers themselves, in order to kill and restart them.
+fn test_three_brokers(args: &Args, broker: &Path) -> Result<Outcome> {
+    let jars = KafkaDistribution::fetch(args.kafka.as_deref())?.libs();
+    let registry = shell::target_dir()?.join(format!("{}-{}", REGISTRY.1, REGISTRY.2));
+    if !registry.is_dir() {
+        maven::unpack(REGISTRY, "tar.gz:all", &registry)?;
+    }
+    let directory = shell::target_dir()?.join("link-test").join("three-brokers");
+    shell::remove_directory(&directory)?;
+    std::fs::create_dir_all(&directory).with_context(|| format!("creating {}", directory.display()))?;
+    let variables = vec![
+        ("SOURCE_JARS", jars.clone().into()),
+        ("CLIENT_JARS", jars.into()),
+        ("REGISTRY_DIRECTORY", registry.into()),
+    ];
+    run_suite(variables, &directory, broker)
+}
+
+fn run_suite(variables: Vec<(&'static str, OsString)>, directory: &Path, broker: &Path) -> Result<Outcome> {
+    let mut suite = ClientSuite::of_script(NAME, shell::root()?.join("tests/clients/links/test.sh"));
+    suite.variables = variables;
+    suite.variables.push(("RUN_DIRECTORY", directory.into()));
     let mut outcome = suite.run(broker)?;
     outcome.failures.extend((outcome.failed > 0).then(|| format!("all logs are in {}", directory.display())));
     Ok(outcome)

@@ -25,6 +25,20 @@ pub fn download(artifacts: &[Artifact], destination: &Path) -> Result<()> {
     })
 }
 
+/// Unpacks an artifact's archive, given as `TYPE:CLASSIFIER`, into the new directory `destination`.
+pub fn unpack((group, artifact, version): Artifact, archive: &str, destination: &Path) -> Result<()> {
+    ensure!(shell::is_installed("mvn"), "cannot download {artifact}: mvn is not on PATH; install Maven");
+    shell::create_atomically(destination, |staging| {
+        let unpacked = staging.join("unpacked");
+        let mut maven = Command::new("mvn");
+        maven.current_dir(staging).args(["-B", "-ntp", "-q", "dependency:unpack"]);
+        maven.arg(format!("-Dartifact={group}:{artifact}:{version}:{archive}"));
+        maven.arg(format!("-DoutputDirectory={}", unpacked.display()));
+        shell::run(maven.stdout(std::io::stderr()))?;
+        Ok(unpacked)
+    })
+}
+
 fn pom(artifacts: &[Artifact]) -> String {
     let dependencies = artifacts.iter().map(|(group, artifact, version)| {
         format!(

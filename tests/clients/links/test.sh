@@ -11,7 +11,9 @@ cd "$here"
 javac -J-XX:TieredStopAtLevel=1 -proc:none -cp "${CLIENT_JARS:?}/*" -d "$RUN_DIRECTORY" Worker.java ${LONG:+Counter.java}
 
 tests=(test_migration.py)
-if [ -n "${LONG:-}" ]; then
+if [ -n "${SOURCE_JARS:-}" ]; then
+  tests=(test_sources.py)
+elif [ -n "${LONG:-}" ]; then
   tests+=(test_streams.py)
   # Later versions cannot write the old formats.
   [[ ${SOURCE_VERSION:?} != 2.* ]] || tests+=(test_old_formats.py)
