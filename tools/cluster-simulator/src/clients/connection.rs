@@ -79,6 +79,8 @@ pub struct SimulatedClient {
     pub node: NodeId,
     /// The number of requests without a response, which may still take effect.
     pub timeouts: u64,
+    /// How long it waits for a response.
+    pub timeout_ms: u64,
     /// The only node that gets its metadata requests and administrative requests.
     pub bootstrap: Option<NodeId>,
     routes: BTreeMap<Destination, NodeId>,
@@ -94,6 +96,7 @@ impl SimulatedClient {
             world,
             node: -1,
             timeouts: 0,
+            timeout_ms: REQUEST_TIMEOUT_MS,
             routes: BTreeMap::new(),
             bootstrap: None,
             leader_epochs: BTreeMap::new(),
@@ -216,7 +219,7 @@ impl SimulatedClient {
             sleep_until(arrival_us(machine.host, CLIENTS)).await;
             Some(responses)
         });
-        let Some(Ok(Some(responses))) = timeout(REQUEST_TIMEOUT_MS, delivery).await else {
+        let Some(Ok(Some(responses))) = timeout(self.timeout_ms, delivery).await else {
             self.timeouts += 1;
             return Err(ErrorCode::NetworkException);
         };

@@ -92,7 +92,7 @@ impl PendingBatch {
 }
 
 /// Returns the offset of the batch, and the log start offset.
-fn offsets(response: ProduceResponse) -> Reply<(i64, i64)> {
+pub fn offsets(response: ProduceResponse) -> Reply<(i64, i64)> {
     let partition = &response.responses[0].partition_responses[0];
     check(partition.error_code).map(|()| (partition.base_offset, partition.log_start_offset))
 }

@@ -4,9 +4,10 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use chronik_broker::{LinkError, Links};
-use chronik_meta::{Image, MirrorState, MirrorStopCause};
+use chronik_meta::{FIRST_COPY_LEVEL, Image, MirrorState, MirrorStopCause};
 use chronik_status::{CutoverRequest, LinkChanges, LinkCreateRequest, LinkRecopyRequest};
 
+use super::link_delays::{SLOW_BYTES_PER_SECOND, delay_forwarded_writes, overtake_first_copy};
 use super::node::NodeFault;
 use super::storm;
 use crate::checks::health::wait_until_healthy;
@@ -20,23 +21,34 @@ use crate::host::network::{CLIENTS, address_of};
 use crate::host::time::{after_ms, now_us, sleep_ms, timeout};
 use crate::host::trace::note;
 use crate::host::{chance, pick, reach, within};
+use crate::plan::PartitionId;
 use crate::source::log::ModelLog;
 use crate::source::{
-    EVENTS, IDEMPOTENT_PRODUCER, LOSSY, MOVED_GROUP, ModelSource, PARTITIONS, SLOW_PRODUCER, TOPICS,
+    DELAYED, EVENTS, IDEMPOTENT_PRODUCER, LOSSY, MOVED_GROUP, ModelSource, PARTITIONS, SLOW_PRODUCER, TOPICS,
     transport,
 };
 use crate::world::{World, eventually};
 
-const LINK: &str = "old";
+pub(super) const LINK: &str = "old";
 
 /// The link's load replaces that of the usual producers.
 pub async fn run(world: &'static World) {
     world.is_idle.set(true);
     let (source, expected) = (ModelSource::new(world), Cell::new(None));
     transport::listen(source);
-    create(world).await;
+    let records_copies = world.image().level() >= FIRST_COPY_LEVEL;
+    if records_copies && chance(35) {
+        (0..60).for_each(|_| source.write(DELAYED));
+        create(world, Some(SLOW_BYTES_PER_SECOND)).await;
+        overtake_first_copy(source).await;
+    } else {
+        create(world, chance(20).then_some(50_000)).await;
+    }
     let migration = async {
         beside(use_source(source), mirror(source, &expected)).await;
+        if chance(60) {
+            Box::pin(delay_forwarded_writes(source)).await;
+        }
         cut_over(source).await
     };
     let both = async { tokio::join!(migration, forwarding::run(world, EVENTS)).0 };
@@ -62,7 +74,7 @@ async fn beside<T>(background: impl Future<Output = ()>, work: impl Future<Outpu
 }
 
 /// Repeats an operator's request, at any node, until the metadata shows its effect.
-async fn operate<T: Send + 'static, F: Future<Output = Result<T, LinkError>> + Send + 'static>(
+pub(super) async fn operate<T: Send + 'static, F: Future<Output = Result<T, LinkError>> + Send + 'static>(
     world: &World,
     what: &str,
     request: impl Fn(Arc<Links>) -> F,
@@ -78,7 +90,7 @@ async fn operate<T: Send + 'static, F: Future<Output = Result<T, LinkError>> + S
     .await;
 }
 
-async fn create(world: &'static World) {
+async fn create(world: &'static World, throttle_bytes_per_second: Option<u64>) {
     let client = &mut SimulatedClient::new(world);
     // This cluster has then issued the source's producer ids too.
     new_producer_id(client).await;
@@ -87,7 +99,7 @@ async fn create(world: &'static World) {
             bootstrap_servers: Some(address_of(CLIENTS).to_string()),
             topics: Some(vec!["*".to_owned()]),
             forward_writes: Some(true),
-            throttle_bytes_per_second: chance(20).then_some(50_000),
+            throttle_bytes_per_second,
             sync_interval_ms: Some(pick(&[500, 1_000])),
             replication_factor: Some(3)
         });
@@ -143,10 +155,24 @@ async fn mirror(source: &ModelSource, expected: &Cell<Option<ExpectedStop>>) {
     let (before, ..) = tokio::join!(lose_records(source, expected), faults, move_group);
     check_stopped(world, &before).await;
     let stopped = world.key_of(LOSSY).topic_id;
+    let is_overtaken = expected.get().is_some_and(|stop| stop.cause == MirrorStopCause::RetentionOvertook);
+    let is_partial = is_overtaken && world.image().level() >= FIRST_COPY_LEVEL && chance(60);
     let recopy = |links: Arc<Links>| async move {
-        links.recopy(LINK, message!(LinkRecopyRequest { topics: vec![LOSSY.topic.name().to_owned()] })).await
+        let (topics, partitions) =
+            (vec![LOSSY.topic.name().to_owned()], is_partial.then(|| vec![LOSSY.index]));
+        links.recopy(LINK, message!(LinkRecopyRequest { topics, partitions })).await
     };
-    operate(world, "link recopy", recopy, |image| image.topic_by_id(&stopped).is_none()).await;
+    if is_partial {
+        expected.update(|stop| stop.map(|stop| ExpectedStop { end_max: i64::MAX, ..stop }));
+    }
+    let is_done = |image: &Image| image.linked_topic(&stopped).is_none_or(|linked| linked.stopped.is_empty());
+    let fault = async {
+        if is_partial {
+            sleep_ms(within(0..300)).await;
+            hit_leader_of(world, LOSSY).await;
+        }
+    };
+    tokio::join!(operate(world, "link recopy", recopy, is_done), fault);
     wait_until_healthy(world).await;
 }
 
@@ -156,6 +182,14 @@ async fn lose_records(source: &ModelSource, expected: &Cell<Option<ExpectedStop>
     source.write(LOSSY);
     sleep_ms(within(0..3_000)).await;
     let mirrored = wait_for_mirror(source.world, LOSSY, first + 1).await;
+    eventually(120_000, async || {
+        let (level, copy) =
+            (source.world.image().level(), source.world.linked_topic(LOSSY.topic).first_copy(LOSSY.index));
+        (level < FIRST_COPY_LEVEL || copy.has_caught_up)
+            .then_some(())
+            .ok_or(format!("{LOSSY} is still in its first copy"))
+    })
+    .await;
     let before = ModelLog::clone(&source.log(LOSSY));
     let cause = pick(&[MirrorStopCause::Truncated, MirrorStopCause::RetentionOvertook]);
     note(format_args!("FAULT the source's {LOSSY}, mirrored up to {mirrored} of {}: {cause:?}", before.end));
@@ -182,8 +216,11 @@ async fn lose_records(source: &ModelSource, expected: &Cell<Option<ExpectedStop>
 
 /// Replaces or disturbs the leader of a mirror partition, or disturbs the metadata leader.
 async fn hit_leader(world: &'static World) {
+    hit_leader_of(world, if chance(50) { EVENTS } else { pick(&PARTITIONS) }).await;
+}
+
+async fn hit_leader_of(world: &'static World, partition: PartitionId) {
     use NodeFault::*;
-    let partition = if chance(50) { EVENTS } else { pick(&PARTITIONS) };
     let state = world.state_of(partition);
     if chance(30) {
         let mut replicas = Vec::from_iter(state.target());
@@ -210,8 +247,14 @@ async fn cut_over(source: &ModelSource) -> Vec<i64> {
         let timeout_ms = Some(pick(&[1_000, 20_000, 20_000]));
         // Otherwise the last commit delays the promotion, and most faults miss it.
         let allow_active_groups = last_commit % 4 != 0;
-        let request =
-            message!(CutoverRequest { topics: vec!["*".to_owned()], timeout_ms, allow_active_groups });
+        // The source's producers never pause for long, so this only shortens the wait for them.
+        let allow_active_producers = last_commit % 5 != 0;
+        let request = message!(CutoverRequest {
+            topics: vec!["*".to_owned()],
+            timeout_ms,
+            allow_active_groups,
+            allow_active_producers
+        });
         async move {
             if is_failover { links.failover(LINK, request).await } else { links.promote(LINK, request).await }
         }
@@ -279,7 +322,7 @@ async fn disturb_cutover(source: &ModelSource) {
         if awaits_seal { state.follows_source() } else { state == MirrorState::Mirroring }
     };
     let aimed = async {
-        timeout(8_000, async {
+        timeout(20_000, async {
             while is_early(world.linked_topic(EVENTS.topic).state) {
                 sleep_ms(10).await;
             }

@@ -6,6 +6,7 @@ mod disks;
 mod idle;
 mod leadership;
 mod link;
+mod link_delays;
 mod lost_metadata;
 mod node;
 mod operator;

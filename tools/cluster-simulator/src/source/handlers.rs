@@ -165,7 +165,11 @@ impl ModelBroker {
         ensure!(request.isolation_level == 0, "a link fetches with read_committed");
         let deadline_us = after_ms(request.max_wait_ms as u64);
         loop {
-            let responses = Vec::from_iter(request.topics.iter().map(|topic| self.fetch_topic(topic)));
+            if let Some(delay_us @ 1_000..) = self.source.quota_until_us.get().checked_sub(now_us()) {
+                return message!(FetchResponse { throttle_time_ms: (delay_us / 1_000) as i32 });
+            }
+            let responses =
+                Vec::from_iter(request.topics.iter().map(|topic| self.fetch_topic(topic, request.max_bytes)));
             let has_result =
                 |data: &PartitionData| data.error_code != 0 || data.records.iter().flatten().next().is_some();
             if responses.iter().flat_map(|topic| &topic.partitions).any(has_result) || now_us() >= deadline_us
@@ -176,11 +180,11 @@ impl ModelBroker {
         }
     }
 
-    fn fetch_topic(&self, topic: &FetchTopic) -> FetchableTopicResponse {
+    fn fetch_topic(&self, topic: &FetchTopic, max_bytes: i32) -> FetchableTopicResponse {
         let by_id = self.source.topic_ids.iter().find(|(_, id)| **id == topic.topic_id);
         let name = by_id.map_or(topic.topic.as_str(), |(known, _)| known.name());
         let partitions = topic.partitions.iter().map(|wanted| {
-            let data = self.fetch_partition(name, wanted).unwrap_or_else(|error| {
+            let data = self.fetch_partition(name, wanted, max_bytes).unwrap_or_else(|error| {
                 message!(PartitionData { error_code: error.code(), high_watermark: -1 })
             });
             PartitionData { partition_index: wanted.partition, ..data }
@@ -192,9 +196,9 @@ impl ModelBroker {
         }
     }
 
-    fn fetch_partition(&self, topic: &str, wanted: &FetchPartition) -> Reply<PartitionData> {
+    fn fetch_partition(&self, topic: &str, wanted: &FetchPartition, max_bytes: i32) -> Reply<PartitionData> {
         let log = self.led_log(topic, wanted.partition, wanted.current_leader_epoch)?;
-        let records = log.read(wanted.fetch_offset, wanted.partition_max_bytes as usize)?;
+        let records = log.read(wanted.fetch_offset, wanted.partition_max_bytes.min(max_bytes) as usize)?;
         Ok(message!(PartitionData {
             high_watermark: log.end,
             last_stable_offset: log.stable_end(),
@@ -225,7 +229,11 @@ impl ModelBroker {
     fn append(&self, topic: &str, data: &PartitionProduceData) -> Reply<i64> {
         let offset =
             self.led_log(topic, data.index, -1)?.produce(data.records.as_deref().unwrap_or_default())?;
-        if chance(5) { Err(ErrorCode::NotEnoughReplicasAfterAppend) } else { Ok(offset) }
+        if !self.source.is_reliable.get() && chance(5) {
+            Err(ErrorCode::NotEnoughReplicasAfterAppend)
+        } else {
+            Ok(offset)
+        }
     }
 
     fn list_offsets(&self, request: ListOffsetsRequest) -> ListOffsetsResponse {

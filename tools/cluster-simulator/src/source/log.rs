@@ -13,7 +13,7 @@ use crate::clients::consumer::entries_of;
 use crate::history::{History, LogEntry};
 use crate::host::time::{after_ms, now_us};
 use crate::host::trace::OrFail;
-use crate::host::{chance, within};
+use crate::host::{chance, reach, within};
 
 /// The number of a producer's latest batches whose duplicates Kafka recognizes.
 const DEDUPLICATED_BATCHES: usize = 5;
@@ -39,6 +39,8 @@ pub struct ModelLog {
     pub(super) leadership: (NodeId, i32),
     former_leadership: (NodeId, i32),
     stale_until_us: u64,
+    /// Of the batches before this offset, only a producer's last one is known as a duplicate.
+    restart_offset: i64,
     epoch_starts: BTreeMap<i32, i64>,
     batches: Vec<BatchRef>,
     producers: BTreeMap<i64, Vec<BatchHeader>>,
@@ -75,12 +77,17 @@ impl ModelLog {
     /// Appends an idempotent batch once. Like Kafka, this accepts any sequence from an unknown producer.
     pub(super) fn produce(&mut self, records: &[u8]) -> Reply<i64> {
         let header = *Batch::parse(records).or_fail("a forwarded batch is malformed").header();
+        if !header.has_producer_id() {
+            return Ok(self.append(records));
+        }
         let earlier = self.producers.get(&header.producer_id).map(Vec::as_slice).unwrap_or_default();
-        let mut recent = earlier.iter().rev().take(DEDUPLICATED_BATCHES);
+        let since_restart = earlier.iter().filter(|known| known.base_offset >= self.restart_offset).count();
+        let mut recent = earlier.iter().rev().take(DEDUPLICATED_BATCHES.min(since_restart + 1));
         if let Some(original) = recent.find(|known| known.base_sequence == header.base_sequence) {
             return Ok(original.base_offset);
         }
         if self.next_sequence(header.producer_id).is_some_and(|next| next != header.base_sequence) {
+            reach("the source has forgotten a batch that is retried");
             return Err(ErrorCode::OutOfOrderSequenceNumber);
         }
         Ok(self.append(records))
@@ -101,6 +108,10 @@ impl ModelLog {
 
     fn index_of(&self, offset: i64) -> usize {
         self.batches.partition_point(|batch| batch.header().next_offset() <= offset)
+    }
+
+    pub(super) fn restart(&mut self) {
+        self.restart_offset = self.end;
     }
 
     pub(super) fn stable_end(&self) -> i64 {

@@ -22,9 +22,11 @@ use log::ModelLog;
 pub const TOPICS: [Topic; 3] = [Topic::SourceEvents, Topic::SourceTable, Topic::SourceLossy];
 /// Gets the forwarded writes, and the groups' offsets.
 pub const EVENTS: PartitionId = PartitionId { topic: Topic::SourceEvents, index: 0 };
+/// Is overtaken during its first copy, and gets forwarded writes while its mirror is held back.
+pub const DELAYED: PartitionId = PartitionId { index: 1, ..EVENTS };
 pub const TABLE: PartitionId = PartitionId { topic: Topic::SourceTable, index: 0 };
 pub const LOSSY: PartitionId = PartitionId { topic: Topic::SourceLossy, index: 0 };
-pub const PARTITIONS: [PartitionId; 4] = [EVENTS, PartitionId { index: 1, ..EVENTS }, TABLE, LOSSY];
+pub const PARTITIONS: [PartitionId; 4] = [EVENTS, DELAYED, TABLE, LOSSY];
 
 /// Runs only at the source.
 pub const FOLLOWING_GROUP: &str = "following";
@@ -48,6 +50,10 @@ pub struct ModelSource {
     pub queue: String,
     /// Its start offset in [`EVENTS`].
     pub queue_start: Cell<i64>,
+    /// Whether every write gets its response, so that only the link can cause a duplicate.
+    pub is_reliable: Cell<bool>,
+    /// Until this time, a quota leaves fetch responses empty.
+    pub quota_until_us: Cell<u64>,
     /// The highest versions of Fetch and Metadata.
     versions: (i16, i16),
     topic_ids: BTreeMap<Topic, TopicId>,
@@ -64,6 +70,8 @@ impl ModelSource {
             group_offset: Cell::default(),
             queue: format!("source-jobs-{}", now_us()),
             queue_start: Cell::default(),
+            is_reliable: Cell::default(),
+            quota_until_us: Cell::default(),
             // Kafka 2.4 has no topic ids, and 2.8 fetches by name.
             versions: pick(&[(11, 9), (12, 11), (18, 13)]),
             topic_ids: TOPICS.map(|topic| (topic, random::uuid())).into(),
@@ -169,6 +177,7 @@ impl ModelSource {
 
     fn stop(&self, broker: NodeId, ms: u64) {
         note(format_args!("FAULT broker {broker} of the source is down for {ms} ms"));
+        self.logs.values().for_each(|log| log.borrow_mut().restart());
         self.down_until_us[broker as usize].update(|until_us| until_us.max(after_ms(ms)));
     }
 

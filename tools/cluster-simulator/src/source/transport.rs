@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::{BoxFuture, KafkaApi, NodeId};
 use chronik_broker::SourceConnector;
+use chronik_protocol::ApiKey;
 
 use super::handlers::ModelBroker;
 use super::{BROKERS, ModelSource};
@@ -54,8 +55,9 @@ async fn exchange(node: NodeId, id: NodeId, request: Bytes) -> Option<Bytes> {
     let source = SOURCE.get()?;
     sleep_until(arrival_us(node, CLIENTS)).await;
     let broker = source.is_up(id).then_some(ModelBroker { source, id })?;
+    let is_certain = source.is_reliable.get() && request.starts_with(&ApiKey::Produce.code().to_be_bytes());
     let response = broker.handle(request).await;
     trace::record(&response);
     sleep_until(arrival_us(CLIENTS, node)).await;
-    (source.is_up(id) && chance(99)).then_some(response)
+    (is_certain || (source.is_up(id) && (source.is_reliable.get() || chance(99)))).then_some(response)
 }
