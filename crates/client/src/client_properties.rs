@@ -11,6 +11,9 @@ use chronik_auth::{ClientTls, Mechanism, Protocols, Secret, TlsIdentity, TlsSour
 
 use crate::{Login, PropertiesError, SecuritySettings};
 
+/// The mechanism of AWS's Java library. The same brokers accept OAUTHBEARER.
+pub(crate) const MSK_MECHANISM: &str = "AWS_MSK_IAM";
+
 impl SecuritySettings {
     /// Extracts the security settings from a client properties file, using the property names of Kafka's Java client or
     /// of librdkafka. Other properties are ignored.
@@ -220,7 +223,7 @@ impl ClientProperties {
 
     fn mechanism(&self) -> Result<Mechanism, PropertiesError> {
         let name = self.get("sasl.mechanism").or_else(|| self.get("sasl.mechanisms")).unwrap_or("GSSAPI");
-        if name == crate::msk_properties::MECHANISM {
+        if name == MSK_MECHANISM {
             return Ok(Mechanism::OauthBearer);
         }
         name.parse::<Mechanism>().map_err(|_| PropertiesError::Value {

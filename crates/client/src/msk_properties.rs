@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use chronik_auth::{MskSigner, Secret};
 
+use crate::client_properties::MSK_MECHANISM;
 use crate::{ClientProperties, PropertiesError};
 
 pub(crate) const REGION: &str = "sasl.aws.region";
@@ -15,8 +16,6 @@ pub(crate) const SECRET_KEY: &str = "sasl.aws.secret.access.key";
 pub(crate) const SESSION_TOKEN: &str = "sasl.aws.session.token";
 const CREDENTIALS_FILE: &str = "sasl.aws.credentials.file";
 const PROFILE: &str = "sasl.aws.profile";
-/// The mechanism of AWS's Java library. The same brokers accept OAUTHBEARER.
-pub(crate) const MECHANISM: &str = "AWS_MSK_IAM";
 pub(crate) const LOGIN_MODULE: &str = "software.amazon.msk.auth.iam.IAMLoginModule";
 const HANDLERS: [&str; 2] = [
     "software.amazon.msk.auth.iam.IAMClientCallbackHandler",
@@ -36,7 +35,9 @@ impl ClientProperties {
         jaas: &HashMap<String, String>,
     ) -> Result<Option<MskSigner>, PropertiesError> {
         let selects = |(name, value): (&str, &str)| {
-            (name.starts_with("sasl.aws.") && !value.is_empty()) || value == MECHANISM || is_msk_class(value)
+            (name.starts_with("sasl.aws.") && !value.is_empty())
+                || value == MSK_MECHANISM
+                || is_msk_class(value)
         };
         if !self.pairs().any(selects) {
             return Ok(None);

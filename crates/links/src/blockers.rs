@@ -7,7 +7,7 @@ use chronik_meta::{Image, Link, MirrorStop, MirrorStopCause, Topic, glob_matches
 use chronik_status::{ActiveSourceGroup, LinkNotice, count, duration, names};
 
 use crate::context::MirrorTopic;
-use crate::report::MirrorReport;
+use crate::report::{ControllerReport, MirrorReport};
 
 /// What keeps a partition from being promoted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -215,6 +215,19 @@ fn requested(patterns: &[String]) -> impl Fn(&str) -> bool {
         patterns.is_empty()
             || exact.contains(name)
             || wildcards.iter().any(|pattern| glob_matches(pattern, name))
+    }
+}
+
+impl ControllerReport {
+    /// Describes the topics that match `patterns`, if there are any, and whose records stay at the source.
+    pub(crate) fn unmirrored_notices(
+        &self,
+        image: &Image,
+        link: &Link,
+        patterns: &[String],
+    ) -> Vec<LinkNotice> {
+        let missing = unmirrored_notice(image, link, patterns, &self.topic_errors);
+        missing.into_iter().chain(namesakes_notice(image, link, patterns, &self.namesakes)).collect()
     }
 }
 

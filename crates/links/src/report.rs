@@ -9,7 +9,6 @@ use chronik_status::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::blockers::{namesakes_notice, unmirrored_notice};
 use crate::source::printable;
 
 /// The syncs that find the source's groups.
@@ -101,17 +100,6 @@ pub(crate) struct ControllerReport {
 impl ControllerReport {
     pub(crate) fn late_records(&self) -> u64 {
         self.late_writes.values().map(|writes| writes.records).fold(0, u64::saturating_add)
-    }
-
-    /// Describes the topics that match `patterns`, if there are any, and whose records stay at the source.
-    pub(crate) fn unmirrored_notices(
-        &self,
-        image: &Image,
-        link: &Link,
-        patterns: &[String],
-    ) -> Vec<LinkNotice> {
-        let missing = unmirrored_notice(image, link, patterns, &self.topic_errors);
-        missing.into_iter().chain(namesakes_notice(image, link, patterns, &self.namesakes)).collect()
     }
 
     /// Returns why a promotion of `topic` would lose a group's offsets.

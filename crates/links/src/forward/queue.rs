@@ -86,7 +86,7 @@ pub(super) struct ForwardEntry {
 
 impl ForwardEntry {
     /// Returns for how long a slow response is better than another attempt, which only a sequence makes safe.
-    pub(super) fn patience_ms(&self, now_ms: u64) -> u64 {
+    pub(super) fn response_timeout_ms(&self, now_ms: u64) -> u64 {
         if producer_of(&self.header).is_some() { 0 } else { self.deadline.sent_ms.saturating_sub(now_ms) }
     }
 

@@ -34,8 +34,8 @@ pub(super) struct OutboundBatch {
     pub(super) records: Bytes,
     /// The number of records.
     pub(super) count: i32,
-    /// See [`ForwardEntry::patience_ms`](super::queue::ForwardEntry::patience_ms).
-    pub(super) patience_ms: u64,
+    /// See [`ForwardEntry::response_timeout_ms`](super::queue::ForwardEntry::response_timeout_ms).
+    pub(super) response_timeout_ms: u64,
 }
 
 /// Fills one request per broker with the oldest batches, so that no partition starves. `room` is a broker's window.
@@ -58,8 +58,8 @@ pub(super) fn by_broker(
 
 /// Returns what a request adds to the connection's timeout. A broker that has only stalled still appends its batches.
 pub(super) fn extra_wait(batches: &[OutboundBatch]) -> Duration {
-    let patience_ms = batches.iter().map(|batch| batch.patience_ms).max().unwrap_or(0);
-    Duration::from_millis(patience_ms.saturating_sub(SOURCE_TIMEOUT_MS as u64))
+    let response_timeout_ms = batches.iter().map(|batch| batch.response_timeout_ms).max().unwrap_or(0);
+    Duration::from_millis(response_timeout_ms.saturating_sub(SOURCE_TIMEOUT_MS as u64))
 }
 
 pub(super) fn produce_request(batches: &[OutboundBatch]) -> ProduceRequest {

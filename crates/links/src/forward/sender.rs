@@ -62,7 +62,7 @@ pub(super) struct ForwardSender {
     idle_connections: BTreeMap<NodeId, SourceConnection>,
     busy_brokers: BTreeSet<NodeId>,
     windows: BTreeMap<NodeId, ForwardWindow>,
-    /// What the mirrors were last told.
+    /// What was last reported to the mirrors.
     awaited: AwaitedPartitions,
     log_line: LogLimiter,
 }
@@ -316,8 +316,8 @@ impl ForwardSender {
                 }
                 let (topic, records, count) =
                     (partition.topic.clone(), batch.records.clone(), batch.header.record_count);
-                let (id, patience_ms) = (entry.id, entry.patience_ms(now_ms));
-                batches.push(OutboundBatch { id, key, topic, broker, records, count, patience_ms });
+                let (id, response_timeout_ms) = (entry.id, entry.response_timeout_ms(now_ms));
+                batches.push(OutboundBatch { id, key, topic, broker, records, count, response_timeout_ms });
             }
         }
         batches

@@ -227,7 +227,7 @@ fn producers_can_recover_from_the_rejections_of_the_source() {
 
 fn outbound(id: u64, partition: i32, broker: i32, bytes: usize) -> OutboundBatch {
     let (key, records) = (PartitionKey { partition, ..KEY }, Bytes::from(vec![0_u8; bytes]));
-    OutboundBatch { id, key, topic: "orders".into(), broker, records, count: 10, patience_ms: 0 }
+    OutboundBatch { id, key, topic: "orders".into(), broker, records, count: 10, response_timeout_ms: 0 }
 }
 
 #[test]

@@ -116,7 +116,7 @@ impl FetchLane {
             || self.client.as_ref().is_some_and(|client| !client.session.is_empty())
     }
 
-    /// Tells forwarding when the link's throttle and the source's quota allow a fetch.
+    /// Reports to forwarding when the link's throttle and the source's quota allow a fetch.
     pub(super) fn publish_delay(&self, throttle_ms: u64) {
         self.resume_ms
             .store(throttle_ms.max(self.quota_ms.saturating_sub(QUOTA_CREDIT_MS)), Ordering::Relaxed);

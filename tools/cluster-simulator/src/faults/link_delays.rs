@@ -78,7 +78,7 @@ pub(super) async fn delay_forwarded_writes(source: &ModelSource) {
     let end_us = after_ms(2_000);
     let hold = async {
         sleep_ms(within(500..1_500)).await;
-        note(format_args!("FAULT the mirror is held back: {delay:?}"));
+        note(format_args!("FAULT the mirror is delayed: {delay:?}"));
         match delay {
             Throttle | Backfill => {
                 throttle(world, SLOW_BYTES_PER_SECOND / 4).await;

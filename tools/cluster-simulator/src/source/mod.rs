@@ -22,7 +22,7 @@ use log::ModelLog;
 pub const TOPICS: [Topic; 3] = [Topic::SourceEvents, Topic::SourceTable, Topic::SourceLossy];
 /// Gets the forwarded writes, and the groups' offsets.
 pub const EVENTS: PartitionId = PartitionId { topic: Topic::SourceEvents, index: 0 };
-/// Is overtaken during its first copy, and gets forwarded writes while its mirror is held back.
+/// Is overtaken during its first copy, and gets forwarded writes while its mirror is delayed.
 pub const DELAYED: PartitionId = PartitionId { index: 1, ..EVENTS };
 pub const TABLE: PartitionId = PartitionId { topic: Topic::SourceTable, index: 0 };
 pub const LOSSY: PartitionId = PartitionId { topic: Topic::SourceLossy, index: 0 };
