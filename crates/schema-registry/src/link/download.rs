@@ -89,7 +89,13 @@ async fn versions_by_subject(
     source: &SchemaRegistry,
     bytes_max: usize,
 ) -> Result<Vec<SchemaValue>, RegistryError> {
-    let subjects = BTreeSet::from_iter(source.subjects(true).await.map_err(failure)?);
+    let subjects = match source.subjects(true).await {
+        // The list of schemas is then the only one.
+        Err(HttpError::NotFound { .. } | HttpError::Refused { status: 404, .. }) => {
+            return Err(failed(INVALID));
+        }
+        subjects => BTreeSet::from_iter(subjects.map_err(failure)?),
+    };
     if subjects.len() == APICURIO_SUBJECTS_MAX {
         return Err(RegistryError::store(format!(
             "the source's schema registry may have cut its list at {APICURIO_SUBJECTS_MAX} subjects: raise its \
