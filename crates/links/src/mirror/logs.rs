@@ -38,6 +38,14 @@ impl MirrorLogs for HostedMirrorLogs {
         if !write.batches.is_empty() {
             writer.append(&partition, write.leader_epoch, &write.batches)?;
         }
+        if write.skipped_count > 0 {
+            tracing::info!(
+                topic = &*partition.topic,
+                partition = partition.index,
+                offsets = write.skipped_count,
+                "a mirror skips offsets that the source has deleted"
+            );
+        }
         write.log_start.map_or(Ok(()), |start| writer.follow_log_start(&partition, write.leader_epoch, start))
     }
 }

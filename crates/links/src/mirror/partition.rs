@@ -17,6 +17,7 @@ use super::lane::{FetchCircumstances, FetchLaneId};
 use super::progress::SharedProgress;
 use super::response::{MirrorFetch, MirrorTarget};
 use super::validation::{BatchComparison, MirrorSetback, MirrorValidation, StopEvidence, ValidationFindings};
+use crate::blockers::offsets_between;
 use crate::source::{SourceMetadata, SourcePartition};
 
 const BACKOFF: Backoff = Backoff::from_millis(25, 1_600);
@@ -60,6 +61,8 @@ pub(super) struct MirrorWrite {
     pub(super) log_start: Option<i64>,
     /// The offsets between the log's end and the batches, which the source has deleted.
     pub(super) skipped: Option<Range<i64>>,
+    /// Their number or, for an empty log, that of the offsets which the source has deleted since the copy began.
+    pub(super) skipped_count: u64,
     source_end: i64,
 }
 
@@ -96,6 +99,8 @@ pub(super) struct PartitionMirror {
     is_backfill: Option<bool>,
     /// What this leader knows, and the metadata may not have yet.
     first_copy: FirstCopy,
+    /// Where the copy would have started when this leader first validated the empty log.
+    first_start: Option<i64>,
     /// When this leader requested the mirror's first batches.
     first_fetch_ms: Option<u64>,
     backoff: Backoff,
@@ -119,6 +124,7 @@ impl PartitionMirror {
             source_epoch: -1,
             is_backfill: None,
             first_copy: FirstCopy::default(),
+            first_start: None,
             first_fetch_ms: None,
             backoff: BACKOFF,
             corrupt_fetches: 0,
@@ -356,6 +362,7 @@ impl PartitionMirror {
         self.current.comparison = verdict?.map(Box::new);
         self.current.delete_retention_ms = found.delete_retention_ms;
         self.current.first_offset = if found.start > log_end { found.start } else { 0 };
+        self.first_start = self.first_start.or(Some(found.start)).filter(|_| log_end == 0);
         let is_far =
             if log_end == 0 { found.end > found.start } else { found.end - log_end > TAIL_OFFSETS_MAX };
         self.is_backfill = self.is_backfill.or(Some(is_far));
@@ -442,6 +449,12 @@ impl PartitionMirror {
         }
         let skips = position.log_end > 0 && start > position.log_end && !batches.is_empty();
         let skipped = skips.then_some(position.log_end..start);
+        let skipped_count = match self.first_start {
+            Some(first) if position.log_end == 0 && !batches.is_empty() => {
+                offsets_between(first, source_start)
+            }
+            _ => skipped.as_ref().map_or(0, |range| offsets_between(range.start, range.end)),
+        };
         if position.log_end == 0 || skips {
             self.first_fetch_ms = Some(circumstances.sent_ms);
         } else if start < position.log_end {
@@ -453,6 +466,7 @@ impl PartitionMirror {
             batches,
             log_start,
             skipped,
+            skipped_count,
             source_end: end,
         }))
     }
@@ -529,8 +543,8 @@ impl PartitionMirror {
         }
         let is_behind = write.batches.end_offset() < write.source_end;
         self.first_copy.has_caught_up |= !is_behind;
-        if let Some((skipped, copy)) = write.skipped.as_ref().zip(self.first_copy()) {
-            self.first_copy.skipped = copy.skipped.saturating_add(skipped.end.abs_diff(skipped.start));
+        if let Some(copy) = self.first_copy().filter(|_| write.skipped_count > 0) {
+            self.first_copy.skipped = copy.skipped.saturating_add(write.skipped_count);
         }
         self.choose_lane(is_behind, now_ms);
         if is_behind && write.batches.is_empty() {

@@ -87,6 +87,17 @@ fn a_first_copy_skips_what_retention_deletes_first() {
 }
 
 #[test]
+fn an_empty_mirror_counts_only_what_was_deleted_after_its_copy_began() {
+    let mut link = MirrorHarness::new(SOURCE_ORDERS);
+    link.source[0].write(100);
+    (link.source[0].start, link.local[0].is_unready) = (100, true);
+    assert_eq!(link.run(500), (0, None));
+    (link.source[0].start, link.local[0].is_unready) = (400, false);
+    assert_eq!(link.run(2_000), (500, None));
+    assert_eq!(link.local[0].assignment.first_copy, Some(FirstCopy { has_caught_up: true, skipped: 300 }));
+}
+
+#[test]
 fn a_start_time_applies_only_to_the_first_records() {
     for (start_ms, start) in [(10, 10), (99, 20)] {
         let mut link = MirrorHarness::new(SOURCE_ORDERS);
