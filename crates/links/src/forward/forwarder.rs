@@ -64,7 +64,7 @@ impl Forwarder {
         let queue = backlog.queues.get(&key);
         report.is_forwarding = queue.is_some();
         if let Some(direct) = backlog.direct_writes.get(&key) {
-            let is_sending = queue.is_some_and(|(_, queue)| queue.is_sending());
+            let is_sending = queue.is_some_and(|(_, queue)| queue.has_unknown_offsets());
             report.direct_write_age_ms = direct.age_ms(report, is_sending, self.context.node.now_ms());
         }
     }

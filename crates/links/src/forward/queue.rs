@@ -123,6 +123,11 @@ impl ForwardQueue {
         self.sending.is_some()
     }
 
+    /// Returns whether the source may have a batch whose offsets are not known yet.
+    pub(super) fn has_unknown_offsets(&self) -> bool {
+        self.is_sending() || self.entries.iter().any(|entry| entry.ack.is_none() && entry.may_be_written())
+    }
+
     /// Returns whether the producer's previous batch is here. The log may not know that one yet.
     pub(super) fn has_predecessor(&self, header: &BatchHeader) -> bool {
         let Some(producer) = producer_of(header) else { return false };

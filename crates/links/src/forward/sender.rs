@@ -130,7 +130,14 @@ impl ForwardSender {
         if now_ms >= self.tick_at_ms {
             self.tick(backlog, now_ms);
         }
-        backlog.confirmations.drain(..).for_each(|confirmation| self.confirm(confirmation, now_ms));
+        for confirmation in backlog.confirmations.drain(..) {
+            // After an error or a lost response, only the mirror has shown the batch's offsets.
+            if let Some(direct) = backlog.direct_writes.get_mut(&confirmation.partition.key()) {
+                let header = &confirmation.expected.header;
+                direct.on_forwarded(header.base_offset..header.next_offset(), now_ms);
+            }
+            self.confirm(confirmation, now_ms);
+        }
         let link = self.policy.image.link_by_id(&self.link).cloned();
         if let Some(link) = &link {
             self.send(backlog, link, now_ms);
