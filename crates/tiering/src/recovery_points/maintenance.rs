@@ -17,6 +17,9 @@ use crate::context::{TICK, TieringContext};
 use crate::error::TieringError;
 use crate::state::TieringState;
 
+/// The recovery point before a deletion can fail for a passing cause, such as an election in any partition.
+const PRESERVE_RETRIES: u32 = 2;
+
 /// A request to detach returns after this long.
 const DETACH_MS: u64 = 2_000;
 /// A topic's last upload delays its deletion by half of the request's timeout at most, within these limits. The lower one
@@ -135,11 +138,16 @@ impl StoreMaintenance {
             return Ok(None);
         }
         self.participant.call_all::<()>(&nodes, &RemoteStorageCall::Flush).await;
-        let (publisher, mode) =
-            (self.publisher.clone(), AttemptMode { is_scheduled: true, is_lenient: true });
-        // A cut must not be cancelled while commits are paused.
-        let published = tokio::spawn(async move { publisher.publish(&uploader, mode).await });
-        published.await??;
+        let (mode, mut retries) = (AttemptMode { is_scheduled: true, is_lenient: true }, 0..PRESERVE_RETRIES);
+        loop {
+            let (publisher, uploader) = (self.publisher.clone(), uploader.clone());
+            // A cut must not be cancelled while commits are paused.
+            match tokio::spawn(async move { publisher.publish(&uploader, mode).await }).await? {
+                Ok(_) => break,
+                Err(error) if retries.next().is_none() => return Err(error),
+                Err(_) => {}
+            }
+        }
         match self.mark_last_cuts(&nodes, topics, true).await? {
             LastCuts { unsaved, .. } if !unsaved.is_empty() => Ok(Some(unsaved.into_iter().collect())),
             LastCuts { is_whole: true, .. } => Ok(None),
@@ -149,8 +157,8 @@ impl StoreMaintenance {
         }
     }
 
-    /// Compares the latest recovery point with the records that the leaders report. If it has all, or with `is_new`,
-    /// repeats that point, marking the partitions that it has whole.
+    /// Compares the latest recovery point with the records that the leaders report. If it has all, including the
+    /// groups', or with `is_new`, repeats that point, marking the partitions that it has whole.
     async fn mark_last_cuts(
         &self,
         nodes: &[NodeId],
@@ -190,7 +198,8 @@ impl StoreMaintenance {
             topics.iter().for_each(|topic| _ = unsaved.entry(*topic).or_insert_with(|| cause.clone()));
         }
         // After a failure, the next attempt looks the latest point up.
-        if let Some(point) = latest.take_if(|point| (has_all || is_new) && point.cuts != cuts) {
+        if let Some(point) = latest.take_if(|point| ((has_all && has_groups) || is_new) && point.cuts != cuts)
+        {
             let point = RecoveryPoint { number: point.number.saturating_add(1), cuts, ..point };
             point.publish(&*self.state.uploader()?.store.objects()).await?;
             self.state.note_point(&point, point.time_ms);
