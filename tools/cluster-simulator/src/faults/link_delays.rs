@@ -10,7 +10,7 @@ use crate::checks::links::{check_caught_up, wait_for_mirror};
 use crate::clients::connection::message;
 use crate::clients::forwarding::{run_pipelined, run_plain};
 use crate::history::LogEntry;
-use crate::host::time::{after_ms, sleep_ms};
+use crate::host::time::{after_ms, sleep_ms, timeout};
 use crate::host::trace::{ensure, note};
 use crate::host::{chance, pick, reach, within};
 use crate::source::{DELAYED, ModelSource, TABLE};
@@ -53,7 +53,9 @@ async fn pause(world: &World, paused: bool) {
 /// The source deletes records ahead of a slow first copy, which must continue after them and count them.
 pub(super) async fn overtake_first_copy(source: &ModelSource) {
     let world = source.world;
-    let mirrored = wait_for_mirror(world, DELAYED, 1).await;
+    // Other partitions may use up the throttle, so that this one stays empty.
+    timeout(20_000, wait_for_mirror(world, DELAYED, 1)).await;
+    let mirrored = world.high_watermark(DELAYED);
     source.end_transactions();
     let end = source.log(DELAYED).end;
     let start = pick(&[end, end - within(1..10) as i64]);

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use chronik_records::{BatchBuilder, BatchOptions};
-use chronik_status::{RestoredRecords, TopicRestoreRequest};
+use chronik_status::{RestoredRecords, TopicRestoreRequest, TopicRestoreResponse};
 
-use super::backups::{end_drill, next_point, restore_topic, start_drill};
+use super::backups::{end_drill, next_point, start_drill};
 use super::storm;
 use crate::checks::health::wait_until_healthy;
 use crate::clients::admin::{GROUP_RESOURCE, create_topic, delete_topic, set_config};
@@ -52,11 +52,28 @@ pub async fn run(world: &'static World) {
         end_drill(world, drill);
     } else {
         delete(world, name).await;
-        let response = restore_topic(world, message!(TopicRestoreRequest { topic: name.to_owned() })).await;
-        let has_records = response.partitions.iter().all(|one| one.records == RestoredRecords::Complete);
-        jobs.check(world, name, has_records && response.warnings.is_empty()).await;
+        if let Some(response) = restore(world, name).await {
+            let has_records = response.partitions.iter().all(|one| one.records == RestoredRecords::Complete);
+            jobs.check(world, name, has_records && response.warnings.is_empty()).await;
+        }
     }
     delete(world, name).await;
+}
+
+/// Returns `None` if the restore reports that a fault of the store has kept the topic out of every recovery point.
+async fn restore(world: &World, name: &str) -> Option<TopicRestoreResponse> {
+    let restored = world.with_storage(|storage| {
+        let request = message!(TopicRestoreRequest { topic: name.to_owned() });
+        async move {
+            match storage.restore_topic(request).await.map_err(Into::<String>::into) {
+                Ok(response) if response.done => Ok(Some(response)),
+                Ok(_) => Err("the restore does not end".to_owned()),
+                Err(error) if error.contains("while no recovery point could be written") => Ok(None),
+                Err(error) => Err(error),
+            }
+        }
+    });
+    restored.await
 }
 
 /// A deletion is rejected while an open transaction keeps too many offsets from being uploaded.
