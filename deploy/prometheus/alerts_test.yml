@@ -280,6 +280,23 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname=~"ChronikQueue.*",alertstate="firing"})', eval_time: 20m, exp_samples: [{labels: '{}', value: 2}]}
 
+  - name: the first sample of a queue counts only if its drops are new
+    interval: 1m
+    input_series:
+      - {series: 'chronik_ready{instance="a"}', values: '1x60'}
+      - {series: 'chronik_share_records_dropped_total{instance="a",group="old",topic="t",reason="delivery_limit"}', values: '4x60'}
+      - {series: 'chronik_share_records_dropped_total{instance="a",group="new",topic="t",reason="delivery_limit"}', values: '_x5 5x55'}
+      - {series: 'chronik_share_records_dropped_total{instance="a",group="moved",topic="t",reason="delivery_limit"}', values: '4x19 stale'}
+      - {series: 'chronik_share_records_dropped_total{instance="b",group="moved",topic="t",reason="delivery_limit"}', values: '_x20 4x40'}
+      - {series: 'chronik_share_records_dropped_total{instance="a",group="moved-and-dropped",topic="t",reason="delivery_limit"}', values: '4x19 stale'}
+      - {series: 'chronik_share_records_dropped_total{instance="b",group="moved-and-dropped",topic="t",reason="delivery_limit"}', values: '_x20 9x40'}
+      - {series: 'chronik_share_records_dropped_total{instance="a",group="back",topic="t",reason="delivery_limit"}', values: '4x9 stale _x17 4x30'}
+    promql_expr_test:
+      - {expr: 'count by (group) (ALERTS{alertname="ChronikQueueDropsRecords"})', eval_time: 3m, exp_samples: []}
+      - {expr: 'count by (group) (ALERTS{alertname="ChronikQueueDropsRecords"})', eval_time: 6m, exp_samples: [{labels: '{group="new"}', value: 1}]}
+      - {expr: 'count by (group) (ALERTS{alertname="ChronikQueueDropsRecords"})', eval_time: 30m, exp_samples: [{labels: '{group="moved-and-dropped"}', value: 1}]}
+      - {expr: 'count by (group) (ALERTS{alertname="ChronikQueueDropsRecords"})', eval_time: 45m, exp_samples: []}
+
   - name: lasting problems of a link fire, and brief ones do not
     interval: 1m
     input_series:
