@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use chronik_client::{Client, DeadLetter, LetterRange, RedriveStep, timestamp};
+use chronik_client::{Client, DeadLetter, LetterAction, LetterRange, RedriveStep, timestamp};
 use chronik_status::{count, duration};
 use clap::Args;
 
@@ -10,6 +10,8 @@ use crate::{arg_parsers, output};
 
 /// The letters of one step, and the most failures that are listed.
 const STEP_LETTERS: usize = 1_000;
+/// How much of a value the table shows.
+const VALUE_CHARS: usize = 60;
 
 /// Arguments of `chronik group dead-letters`.
 #[derive(Args)]
@@ -35,6 +37,9 @@ pub struct RedriveArgs {
     /// Redrive all letters that are not redriven yet
     #[arg(long)]
     all: bool,
+    /// Remove the letters from the list instead, without producing their records. They stay in their topic
+    #[arg(long)]
+    discard: bool,
 }
 
 /// Returns the ranges that a step has left.
@@ -44,9 +49,11 @@ fn remaining(step: &RedriveStep) -> Vec<LetterRange> {
 
 /// Prints the letters that are not redriven.
 pub async fn list(is_json: bool, client: &Client, args: &DeadLettersArgs) -> anyhow::Result<ExitCode> {
-    let mut all = client.redrive(&args.group, &[], args.max, false).await?;
+    let mut all = client.redrive(&args.group, &[], args.max, LetterAction::List).await?;
     while all.letters.len() < args.max && !all.remaining.is_empty() {
-        let step = client.redrive(&args.group, &remaining(&all), args.max - all.letters.len(), false).await?;
+        let step = client
+            .redrive(&args.group, &remaining(&all), args.max - all.letters.len(), LetterAction::List)
+            .await?;
         all.letters.extend(step.letters);
         all.remaining = step.remaining;
     }
@@ -55,23 +62,60 @@ pub async fn list(is_json: bool, client: &Client, args: &DeadLettersArgs) -> any
         return Ok(ExitCode::SUCCESS);
     }
     let rows = all.letters.into_iter().map(
-        |DeadLetter { id, timestamp, topic, partition, offset, delivery_count, cause, .. }| {
+        |DeadLetter {
+             id, timestamp, topic, partition, offset, delivery_count, cause, value_preview, ..
+         }| {
             let age = duration(timestamp::now_ms().saturating_sub(timestamp).max(0).unsigned_abs());
-            [id, age, topic, partition.to_string(), offset.to_string(), delivery_count.to_string(), cause]
+            [
+                id,
+                age,
+                topic,
+                partition.to_string(),
+                offset.to_string(),
+                delivery_count.to_string(),
+                cause,
+                output::or_dash(value_preview.map(shortened)),
+            ]
         },
     );
-    output::table(["LETTER", "AGE", "TOPIC", "PARTITION", "OFFSET", "DELIVERIES", "CAUSE"], rows);
+    output::table(["LETTER", "AGE", "TOPIC", "PARTITION", "OFFSET", "DELIVERIES", "CAUSE", "VALUE"], rows);
     if !all.remaining.is_empty() {
         output::note("there may be more: raise --max");
     }
     Ok(ExitCode::SUCCESS)
 }
 
+fn shortened(value: String) -> String {
+    if value.chars().count() > VALUE_CHARS { format!("{value:.VALUE_CHARS$}…") } else { value }
+}
+
+async fn discard(is_json: bool, client: &Client, args: &RedriveArgs) -> anyhow::Result<ExitCode> {
+    let (mut selected, mut discarded) = (args.letters.clone(), 0);
+    loop {
+        let step = client.redrive(&args.group, &selected, STEP_LETTERS, LetterAction::Discard).await;
+        output::progress("");
+        let step = step?;
+        (selected, discarded) = (remaining(&step), discarded + step.discarded);
+        if selected.is_empty() {
+            break;
+        }
+        output::progress(&format!("discarded: {discarded}"));
+    }
+    match is_json {
+        true => output::json(&serde_json::json!({ "discarded": discarded })),
+        false => output::line(&format!("{} discarded", count(discarded as u64, "letter", "letters"))),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
 /// Redrives letters, and reports those that fail.
 pub async fn redrive(is_json: bool, client: &Client, args: &RedriveArgs) -> anyhow::Result<ExitCode> {
+    if args.discard {
+        return discard(is_json, client, args).await;
+    }
     let (mut selected, mut redriven, mut failed, mut failures) = (args.letters.clone(), 0, 0, Vec::new());
     loop {
-        let step = client.redrive(&args.group, &selected, STEP_LETTERS, true).await;
+        let step = client.redrive(&args.group, &selected, STEP_LETTERS, LetterAction::Redrive).await;
         output::progress("");
         let step = step?;
         (redriven, failed) = (redriven + step.redriven, failed + step.letters.len() - step.redriven);

@@ -81,7 +81,7 @@ pub use read::{
     EARLIEST, FetchedPartition, LATEST, MAX_TIMESTAMP, PartitionFailure, PartitionFetch, ReadOptions,
     TopicReader,
 };
-pub use redrive::{DEAD_LETTER_TOPIC, DeadLetter, LetterRange, RedriveStep};
+pub use redrive::{DEAD_LETTER_TOPIC, DeadLetter, LetterAction, LetterRange, RedriveStep};
 pub use registry::{
     CompatibilityVerdict, InProcessRoutes, ReferredSchema, RegisteredSchema, RegistrySetting,
     SchemaDefinition, SchemaImport, SchemaReference, SchemaRegistry, SubjectSchema,

@@ -1,4 +1,5 @@
-//! Lists the dead letters of a share group, and redrives them: produces their records to their partitions again.
+//! Lists the dead letters of a share group, and discards or redrives them. A redrive produces their records to their
+//! partitions again.
 
 mod letter;
 mod progress;
@@ -26,6 +27,17 @@ const READ_BYTES: i32 = 1 << 20;
 /// The most records in one batch.
 const BATCH_RECORDS: usize = 100;
 
+/// What [`Client::redrive`] does with the letters that it finds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LetterAction {
+    /// Only lists them.
+    List,
+    /// Produces their records again.
+    Redrive,
+    /// Records that they need no redrive.
+    Discard,
+}
+
 /// The result of [`Client::redrive`].
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct RedriveStep {
@@ -35,12 +47,20 @@ pub struct RedriveStep {
     pub letters: Vec<DeadLetter>,
     /// How many of them are redriven now.
     pub redriven: usize,
+    /// How many of them are discarded now.
+    pub discarded: usize,
     /// The ranges that this request did not reach. Send them as `letters` to continue.
     pub remaining: Vec<String>,
 }
 
 fn refused(group: &str, code: ErrorCode, message: String) -> ClientError {
     ClientError::Refused { what: format!("group {group}"), code: code.code(), message: Some(message) }
+}
+
+fn too_scattered(group: &str) -> ClientError {
+    let message =
+        "too many scattered letters are redriven or discarded: redrive or discard the older ones first";
+    refused(group, ErrorCode::OffsetMetadataTooLarge, message.to_owned())
 }
 
 /// Names the required permissions in an authorization error.
@@ -57,7 +77,7 @@ fn with_permissions(mut error: ClientError) -> ClientError {
 }
 
 impl Client {
-    /// Lists up to `limit` dead letters of a share group that are not redriven yet, and with `executes` redrives them.
+    /// Lists up to `limit` dead letters of a share group that are not redriven or discarded yet, and applies `action`.
     /// Without `selected` ranges, it covers the whole dead-letter topic.
     ///
     /// # Errors
@@ -67,7 +87,7 @@ impl Client {
         group: &str,
         selected: &[LetterRange],
         limit: usize,
-        executes: bool,
+        action: LetterAction,
     ) -> Result<RedriveStep, ClientError> {
         let until = Instant::now() + STEP_TIME;
         let configs = self
@@ -120,7 +140,7 @@ impl Client {
             // A record that fails again gets a new letter, which is for the next redrive.
             range.last = range.last.min(end - 1);
         }
-        let sources = if executes {
+        let sources = if action == LetterAction::Redrive {
             self.share_topics(group).await.map_err(with_permissions)?
         } else {
             BTreeMap::new()
@@ -137,7 +157,7 @@ impl Client {
                 break;
             } else {
                 range.first =
-                    redriver.advance(*range, finished, room, executes).await.map_err(with_permissions)?;
+                    redriver.advance(*range, finished, room, action).await.map_err(with_permissions)?;
             }
         }
         let remaining =
@@ -174,7 +194,7 @@ impl Redriver<'_> {
         range: LetterRange,
         finished: &mut FinishedLetters,
         room: usize,
-        executes: bool,
+        action: LetterAction,
     ) -> Result<i64, ClientError> {
         let (mut reader, mut found, mut bytes) =
             (self.reader(self.topic, range.partition, range.first, READ_BYTES), Vec::new(), 0);
@@ -189,7 +209,11 @@ impl Redriver<'_> {
         read.await?;
         let mut end =
             reader.positions().get(&range.partition).map_or(range.first, |next| (range.last + 1).min(*next));
-        if executes {
+        if action == LetterAction::Discard {
+            *finished = finished.with(range.first, end).ok_or_else(|| too_scattered(self.group))?;
+            self.client.commit_letters(self.group, (self.topic, range.partition), finished).await?;
+            self.step.discarded += found.iter().filter(|one| one.offset < end).count();
+        } else if action == LetterAction::Redrive {
             // Nothing is produced unless it can be recorded.
             self.client.commit_letters(self.group, (self.topic, range.partition), finished).await?;
             end = self.execute(&mut found, range.first, end, finished).await;
@@ -225,12 +249,7 @@ impl Redriver<'_> {
                     ErrorCode::InvalidRequest,
                     format!("it does not read {}-{}, or you may not describe that topic", target.0, target.1),
                 )),
-                None => Err(refused(
-                    self.group,
-                    ErrorCode::OffsetMetadataTooLarge,
-                    "too many scattered letters are redriven: redrive the older ones first, or remove them with DeleteRecords"
-                        .to_owned(),
-                )),
+                None => Err(too_scattered(self.group)),
                 Some(more) => self.produce(&target, batch).await.map(|()| *finished = more),
             };
             match outcome {

@@ -1,6 +1,6 @@
 //! `/v1/groups/{group}/dead-letters` and `redrive`: the dead letters of a share group.
 
-use chronik_client::{LetterRange, RedriveStep};
+use chronik_client::{LetterAction, LetterRange, RedriveStep};
 use chronik_http::axum::http::StatusCode;
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Json, Operation, Path, Query, Requester, Routes};
@@ -19,7 +19,7 @@ struct DeadLetterQuery {
     letters: String,
 }
 
-/// The letters to redrive. Exactly one field must be set.
+/// The letters to redrive. Exactly one of `letters` and `all` must be set.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct RedriveSelection {
@@ -29,6 +29,9 @@ struct RedriveSelection {
     /// All letters that are not redriven yet.
     #[serde(default)]
     all: bool,
+    /// Removes the letters from the list instead, without producing their records.
+    #[serde(default)]
+    discard: bool,
 }
 
 pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
@@ -66,7 +69,11 @@ async fn list(
     Query(query): Query<DeadLetterQuery>,
 ) -> Result<Json<RedriveStep>, ApiError> {
     let selected = parse(query.letters.split_terminator(','))?;
-    client_of(&requester).redrive(&group, &selected, LETTERS_MAX, false).await.map(Json).map_err(refusal)
+    client_of(&requester)
+        .redrive(&group, &selected, LETTERS_MAX, LetterAction::List)
+        .await
+        .map(Json)
+        .map_err(refusal)
 }
 
 async fn redrive(
@@ -82,7 +89,8 @@ async fn redrive(
         ));
     }
     let selected = parse(selection.letters.iter().map(String::as_str))?;
-    client_of(&requester).redrive(&group, &selected, LETTERS_MAX, true).await.map(Json).map_err(refusal)
+    let action = if selection.discard { LetterAction::Discard } else { LetterAction::Redrive };
+    client_of(&requester).redrive(&group, &selected, LETTERS_MAX, action).await.map(Json).map_err(refusal)
 }
 
 fn parse<'a>(letters: impl Iterator<Item = &'a str>) -> Result<Vec<LetterRange>, ApiError> {

@@ -217,6 +217,21 @@ def test_each_letter_is_redriven_once(start, copies):
     assert "does not read other-0" in queue.cluster.fails("group", "redrive", "workers", "--all")
 
 
+def test_letters_show_their_values_and_can_be_discarded(start):
+    queue = Queue(start("cluster"), LETTERS, COPIES)
+    queue.add(*({"key": "k", "value": f"<job {number}>"} for number in range(5)))
+    queue.apply("reject", queue.receive())
+    until("the letters", lambda: queue.counts("dead") == [5])
+    assert queue.cluster.run("group", "redrive", "workers", "0:0,0:3", "--discard")["discarded"] == 2
+    assert queue.cluster.http("/v1/groups/workers/redrive", {"letters": ["0:2-3"], "discard": True})["discarded"] == 1
+    page = queue.page("/console/groups/workers/redrive", b"letter=0:4&discard=true")
+    assert "1 letter discarded" in page and "&lt;job" in page
+    (letter,) = queue.cluster.run("group", "dead-letters", "workers")["letters"]
+    assert (letter["key_preview"], letter["value_preview"]) == ("k", "<job 1>")
+    assert queue.cluster.run("group", "redrive", "workers", "--all")["redriven"] == 1
+    assert [one["value"] for one in queue.receive()] == ["<job 1>"]
+
+
 def test_every_route_returns_exact_bytes(start):
     queue = Queue(start("cluster"), topic=["search.enabled=true"])
     headers = [("b", b"\xff"), ("a", None), ("b", b"")]

@@ -31,6 +31,12 @@ pub struct DeadLetter {
     pub delivery_count: i16,
     /// Why the record was archived.
     pub cause: String,
+    /// The start of the record's key, if the letter has a copy. Bytes that are not UTF-8 are shown as `\xNN`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_preview: Option<String>,
+    /// The same for its value. One that is cut after 300 bytes ends with `…`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value_preview: Option<String>,
     /// Why the redrive failed, if it did.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
@@ -116,7 +122,7 @@ impl FoundLetter {
             .ok()
         };
         header("group").filter(|own| *own == group)?;
-        let letter = DeadLetter {
+        let mut letter = DeadLetter {
             id: format!("{partition}:{}", record.offset),
             timestamp: record.timestamp,
             topic: format!("{:.TEXT_MAX$}", header("topic")?),
@@ -124,6 +130,8 @@ impl FoundLetter {
             offset: header("offset")?.parse().ok()?,
             delivery_count: header("delivery.count").and_then(|count| count.parse().ok()).unwrap_or(0),
             cause: format!("{:.TEXT_MAX$}", header("message").unwrap_or_default()),
+            key_preview: None,
+            value_preview: record.value.map(preview),
             error: None,
         };
         let mut job = JobCopy::of(record);
@@ -132,8 +140,30 @@ impl FoundLetter {
             job.key.take_if(|key| {
                 *key == format!("{}-{}-{}", letter.topic, letter.partition, letter.offset).as_bytes()
             });
+            letter.key_preview = job.key.as_deref().map(preview);
         }
         let job = job.filter(|job| job.key.is_some() || job.value.is_some() || !job.headers.is_empty());
         Some(Self { offset: record.offset, letter, job })
+    }
+}
+
+fn preview(bytes: &[u8]) -> String {
+    let is_continuation = |at: &usize| bytes.get(*at).is_some_and(|byte| byte & 0xc0 == 0x80);
+    let end = (TEXT_MAX - 3..=TEXT_MAX).rev().find(|at| !is_continuation(at)).unwrap_or(TEXT_MAX);
+    let chunks = bytes.get(..end).unwrap_or(bytes).utf8_chunks();
+    let text: String =
+        chunks.map(|chunk| format!("{}{}", chunk.valid(), chunk.invalid().escape_ascii())).collect();
+    if bytes.len() > end { text + "…" } else { text }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_preview_shows_other_bytes_and_cuts_between_characters() {
+        assert_eq!(preview(b"a\xff"), r"a\xff");
+        assert_eq!(preview(format!("a{}", "é".repeat(150)).as_bytes()), format!("a{}…", "é".repeat(149)));
+        assert_eq!(preview(&[b'a'; TEXT_MAX]).len(), TEXT_MAX);
     }
 }

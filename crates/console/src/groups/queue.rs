@@ -1,6 +1,8 @@
 //! A share group's records by state, and the page that redrives its dead letters.
 
-use chronik_client::{DEAD_LETTER_TOPIC, DeadLetter, GroupDescription, LetterRange, RedriveStep};
+use chronik_client::{
+    DEAD_LETTER_TOPIC, DeadLetter, GroupDescription, LetterAction, LetterRange, RedriveStep,
+};
 use chronik_http::Requester;
 use chronik_http::axum::extract::RawQuery;
 use chronik_rest::client_of;
@@ -68,21 +70,27 @@ pub(super) async fn redrive(
             &requester,
             &group,
             &[],
-            html! { p.at-risk role="alert" { "Select the letters to redrive." } },
+            html! { p.at-risk role="alert" { "Select the letters to redrive or discard." } },
         )
         .await;
     }
-    let step = client_of(&requester).redrive(&group, &letters, REDRIVEN_MAX, true).await?;
+    let discards = form.text("discard") == Some("true");
+    let action = if discards { LetterAction::Discard } else { LetterAction::Redrive };
+    let step = client_of(&requester).redrive(&group, &letters, REDRIVEN_MAX, action).await?;
     let failures = Vec::from_iter(step.letters.iter().filter_map(|one| Some((&one.id, one.error.as_ref()?))));
     let outcome = html! {
-        p role="status" { (count(step.redriven as u64, "letter", "letters")) " redriven, " (failures.len()) " failed." }
+        @if discards {
+            p role="status" { (count(step.discarded as u64, "letter", "letters")) " discarded." }
+        } @else {
+            p role="status" { (count(step.redriven as u64, "letter", "letters")) " redriven, " (failures.len()) " failed." }
+        }
         @if !failures.is_empty() {
             ul.problems { @for (id, error) in failures.iter().take(LISTED_MAX) { li { (id) ": " (error) } } }
         }
         @if !step.remaining.is_empty() {
             form method="post" action={ (path_of(&group)) "/redrive" } {
                 @for range in &step.remaining { input type="hidden" name="letter" value=(range); }
-                button { "Redrive the rest" }
+                @if discards { button name="discard" value="true" { "Discard the rest" } } @else { button { "Redrive the rest" } }
             }
         }
     };
@@ -96,7 +104,7 @@ async fn page(
     outcome: Html,
 ) -> Result<ConsolePage, PageError> {
     let RedriveStep { dead_letter_topic, letters, remaining, .. } =
-        client_of(requester).redrive(group, ranges, LISTED_MAX, false).await?;
+        client_of(requester).redrive(group, ranges, LISTED_MAX, LetterAction::List).await?;
     let (path, topic_path) = (path_of(group), format!("/console/topics/{}", in_path(&dead_letter_topic)));
     let effect = "A redrive produces each record to its partition again. Every group that reads the topic gets it, with the header __dlq.redrive.group.";
     let all = html! {
@@ -115,14 +123,14 @@ async fn page(
             form method="post" action={ (path) "/redrive" } {
                 div.scroll {
                     table.stacked {
-                        thead { tr { th { "Letter" } th { "Partition" } th.number { "Offset" } th.number { "Age" } th.number { "Deliveries" } th { "Cause" } } }
+                        thead { tr { th { "Letter" } th { "Partition" } th.number { "Offset" } th.number { "Age" } th.number { "Deliveries" } th { "Cause" } th { "Value" } } }
                         tbody { @for letter in &letters { (row(letter, &topic_path, requester.may_write)) } }
                     }
                 }
                 @if !remaining.is_empty() { p { a href={ (path) "/dead-letters?letter=" (remaining.join("&letter=")) } { "More letters" } } }
                 @if requester.may_write {
                     p.hint { (effect) }
-                    p { button { "Redrive selected" } }
+                    p { button { "Redrive selected" } " " button.danger name="discard" value="true" { "Discard selected" } }
                 }
             }
             @if requester.may_write { (confirm("Redrive all", effect, all)) }
@@ -143,6 +151,7 @@ fn row(letter: &DeadLetter, topic_path: &str, is_selectable: bool) -> Html {
             td.number data-label="Age" { (duration(now_ms().saturating_sub(letter.timestamp).max(0).unsigned_abs())) }
             td.number data-label="Deliveries" { (letter.delivery_count) }
             td data-label="Cause" { (wrapping(&letter.cause)) }
+            td data-label="Value" { (wrapping(letter.value_preview.as_deref().unwrap_or("–"))) }
         }
     }
 }
