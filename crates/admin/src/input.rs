@@ -1,15 +1,29 @@
 //! Command input: lines from standard input and text files, in any common encoding and line ending.
 
+use std::collections::VecDeque;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use chronik_base::text::{self, TextEncoding, TextError};
 
-/// The maximum line length in bytes: 512 MiB, several times the largest request that a broker accepts.
-const LINE_BYTES_MAX: usize = 512 << 20;
-
 /// The read buffer size.
 const READ_BYTES: usize = 64 << 10;
+
+/// The size above which a record's input is rejected without reading the rest.
+#[derive(Clone)]
+pub struct InputLimit {
+    /// The size in bytes.
+    pub bytes: usize,
+    /// The end of the error message.
+    pub remedy: String,
+}
+
+impl InputLimit {
+    /// Returns the error message for a line, element or file.
+    pub fn exceeded_by(&self, subject: &str) -> String {
+        format!("{subject} exceeds {} bytes{}", self.bytes, self.remedy)
+    }
+}
 
 /// A line without its line ending.
 #[derive(Debug, PartialEq, Eq)]
@@ -41,14 +55,8 @@ pub enum InputError {
     )]
     CarriageReturns(usize),
     /// The line exceeds the maximum length.
-    #[error(
-        "line {line} exceeds {LINE_BYTES_MAX} bytes, which no broker accepts: is the input \
-         line-delimited?"
-    )]
-    TooLong {
-        /// The line number.
-        line: u64,
-    },
+    #[error("{0}")]
+    TooLong(String),
 }
 
 /// A line reader that decodes Windows files (`\r\n`, byte-order mark, UTF-16).
@@ -58,13 +66,14 @@ pub struct Lines<R> {
     is_raw: bool,
     encoding: TextEncoding,
     number: u64,
+    limit: InputLimit,
 }
 
 impl<R: Read> Lines<R> {
     /// Creates a reader. Does not read yet.
-    pub fn new(reader: R, is_raw: bool) -> Self {
+    pub fn new(reader: R, is_raw: bool, limit: InputLimit) -> Self {
         let reader = BufReader::with_capacity(READ_BYTES, reader);
-        Self { reader, is_raw, encoding: TextEncoding::Utf8, number: 0 }
+        Self { reader, is_raw, encoding: TextEncoding::Utf8, number: 0, limit }
     }
 
     /// Returns the next line, or `None` at the end of the input.
@@ -80,8 +89,8 @@ impl<R: Read> Lines<R> {
         self.number += 1;
         let number = self.number;
         let ends = bytes.ends_with(b"\n");
-        if bytes.len() >= LINE_BYTES_MAX {
-            return Err(InputError::TooLong { line: number });
+        if bytes.len() >= self.limit.bytes {
+            return Err(InputError::TooLong(self.limit.exceeded_by(&format!("line {number}"))));
         }
         if self.is_raw {
             bytes.truncate(bytes.len() - usize::from(ends));
@@ -114,7 +123,7 @@ impl<R: Read> Lines<R> {
     fn read_whole(&mut self, bytes: &mut Vec<u8>) -> io::Result<()> {
         loop {
             let before = bytes.len();
-            let room = LINE_BYTES_MAX.saturating_sub(before) as u64;
+            let room = self.limit.bytes.saturating_sub(before) as u64;
             self.reader.by_ref().take(room).read_until(b'\n', bytes)?;
             if self.number == 0 && before == 0 && !self.is_raw {
                 self.encoding = TextEncoding::of(bytes).0;
@@ -137,18 +146,53 @@ impl<R: Read> Lines<R> {
     }
 }
 
+/// Returns a stream without its byte-order mark, and converted if it is UTF-16.
+///
+/// # Errors
+/// An I/O error.
+pub fn as_utf8<'a>(mut reader: impl Read + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
+    let mut start = Vec::new();
+    reader.by_ref().take(3).read_to_end(&mut start)?;
+    let (encoding, mark) = TextEncoding::of(&start);
+    let reader = BufReader::with_capacity(READ_BYTES, io::Cursor::new(start.split_off(mark)).chain(reader));
+    Ok(match encoding {
+        TextEncoding::Utf8 => Box::new(reader),
+        _ => Box::new(BufReader::new(Utf16Reader { reader, encoding, decoded: VecDeque::new() })),
+    })
+}
+
+struct Utf16Reader<R> {
+    reader: BufReader<R>,
+    encoding: TextEncoding,
+    decoded: VecDeque<u8>,
+}
+
+impl<R: Read> Read for Utf16Reader<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.decoded.is_empty() {
+            let mut units = self.reader.fill_buf()?.to_vec();
+            self.reader.consume(units.len());
+            // The chunk must end with a whole character.
+            self.reader.by_ref().take(units.len() as u64 % 2).read_to_end(&mut units)?;
+            let high = units.iter().rev().nth(usize::from(self.encoding == TextEncoding::Utf16Be));
+            let rest = if matches!(high, Some(0xd8..=0xdb)) { 2 } else { 0 };
+            self.reader.by_ref().take(rest).read_to_end(&mut units)?;
+            self.decoded = self.encoding.to_utf8(units).map_err(io::Error::other)?.into();
+        }
+        self.decoded.read(buffer)
+    }
+}
+
 /// Reads a whole file, or standard input for `-`, as the value of one record.
 ///
 /// # Errors
 /// An I/O error, or the file is larger than a line may be.
-pub fn read_value(path: &Path) -> io::Result<Vec<u8>> {
+pub fn read_value(path: &Path, limit: &InputLimit) -> io::Result<Vec<u8>> {
     let file: Box<dyn Read> =
         if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(std::fs::File::open(path)?) };
     let mut bytes = Vec::new();
-    if file.take(LINE_BYTES_MAX as u64).read_to_end(&mut bytes)? == LINE_BYTES_MAX {
-        return Err(io::Error::other(format!(
-            "it has at least {LINE_BYTES_MAX} bytes, which no broker accepts"
-        )));
+    if file.take(limit.bytes as u64).read_to_end(&mut bytes)? == limit.bytes {
+        return Err(io::Error::other(limit.exceeded_by("it")));
     }
     Ok(bytes)
 }
@@ -177,7 +221,7 @@ mod tests {
 
     fn all(input: &[u8], is_raw: bool) -> Result<Vec<String>, String> {
         let read = |reader: &mut dyn Read| {
-            let mut lines = Lines::new(reader, is_raw);
+            let mut lines = Lines::new(reader, is_raw, InputLimit { bytes: 100, remedy: String::new() });
             let mut all = Vec::new();
             while let Some(line) = lines.read().map_err(|error| error.to_string())? {
                 all.push(String::from_utf8_lossy(&line.bytes).into_owned());
@@ -213,6 +257,23 @@ mod tests {
         assert_eq!(all(b"\n\n", false).unwrap(), ["", ""]);
         // Two concatenated files.
         assert_eq!(all("\u{feff}a\n\u{feff}b\n".as_bytes(), false).unwrap(), ["a", "b"]);
+    }
+
+    #[test]
+    fn a_stream_is_converted_in_any_chunks() {
+        const TEXT: &str = "\u{feff}🦀größe\r\n🦀";
+        for saved in [TEXT.as_bytes().to_vec(), utf16(TEXT, u16::to_le_bytes), utf16(TEXT, u16::to_be_bytes)]
+        {
+            for reader in [&mut &*saved as &mut dyn Read, &mut Slow(&saved)] {
+                assert_eq!(io::read_to_string(as_utf8(reader).unwrap()).unwrap(), TEXT[3..]);
+            }
+        }
+    }
+
+    #[test]
+    fn an_endless_line_is_rejected_at_the_limit() {
+        let mut lines = Lines::new(io::repeat(b'x'), false, InputLimit { bytes: 100, remedy: String::new() });
+        assert_eq!(lines.read().unwrap_err().to_string(), "line 1 exceeds 100 bytes");
     }
 
     #[test]

@@ -1,13 +1,19 @@
-//! `chronik produce`: sends the lines of standard input, or files, to a topic of any Kafka cluster.
+//! `chronik produce`: sends standard input, or files, to a topic of any Kafka cluster.
 
 mod args;
+mod array;
 mod batches;
+mod hints;
+mod kcat;
 mod lines;
+mod quotes;
 mod record;
+mod table;
 mod timestamps;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use chronik_client::Client;
@@ -15,14 +21,16 @@ use chronik_records::RecordPart;
 use tokio::sync::mpsc;
 
 use crate::connect;
-use crate::input::{self, InputError, InputLine, Lines};
+use crate::input::{self, InputError, InputLimit, InputLine, Lines};
 use crate::schema::SchemaWriter;
 use crate::{names, output};
+use args::InputFormat;
 pub use args::ProduceArgs;
 use batches::{ProduceSummary, RecordAccumulator};
 use lines::LineParser;
 pub use lines::split;
 use record::InputRecord;
+use table::TableOptions;
 
 /// The number of line chunks that are read ahead of the sender.
 const PORTIONS_AHEAD: usize = 8;
@@ -31,8 +39,15 @@ const PORTIONS_AHEAD: usize = 8;
 const PORTION_BYTES: usize = 64 << 10;
 const PORTION_LINES: usize = 4_096;
 
+/// How long the rows of a table or an array wait for further ones.
+const LINGER: Duration = Duration::from_millis(100);
+
 /// Runs the command.
 pub fn run(args: &ProduceArgs) -> ExitCode {
+    if let Err(problem) = args.check_flags() {
+        output::error(&problem);
+        return ExitCode::from(2);
+    }
     connect::run(async { execute(args).await.map(|()| ExitCode::SUCCESS) })
 }
 
@@ -73,9 +88,12 @@ async fn produce(args: &ProduceArgs, client: &Client, sent: &mut ProduceSummary)
     }
     let schemas = args.schema.writer(&args.cluster, &args.topic).await?;
     let mut batches = RecordAccumulator::new(args, client, partitions).await?;
-    let outcome = match args.file.is_empty() {
-        true => add_lines(args, &schemas, &mut batches, sent).await,
-        false => add_files(args, &schemas, &mut batches, sent).await,
+    let outcome = match args.format {
+        _ if !args.file.is_empty() => add_files(args, &schemas, &mut batches, sent).await,
+        Some(InputFormat::Csv | InputFormat::Tsv | InputFormat::JsonArray) => {
+            add_rows(args, &schemas, &mut batches, sent).await
+        }
+        _ => add_lines(args, &schemas, &mut batches, sent).await,
     };
     // The records before an invalid one are sent too.
     batches.send(sent).await.and(outcome)
@@ -87,7 +105,7 @@ async fn add_lines(
     batches: &mut RecordAccumulator<'_>,
     sent: &mut ProduceSummary,
 ) -> anyhow::Result<()> {
-    let mut lines = read_lines(args.raw)?;
+    let mut lines = read_lines(args.raw, batches.input_limit())?;
     let mut parser = LineParser::new(args, schemas.has_schema(RecordPart::Value));
     while let Some(portion) = lines.recv().await {
         for line in portion? {
@@ -105,6 +123,62 @@ async fn add_lines(
     Ok(())
 }
 
+async fn add_rows(
+    args: &ProduceArgs,
+    schemas: &SchemaWriter,
+    batches: &mut RecordAccumulator<'_>,
+    sent: &mut ProduceSummary,
+) -> anyhow::Result<()> {
+    let mut rows = read_rows(args, schemas, batches.input_limit())?;
+    loop {
+        let Ok(row) = tokio::time::timeout(LINGER, rows.recv()).await else {
+            batches.send(sent).await?;
+            continue;
+        };
+        let Some((number, mut record)) = row.transpose()? else { return Ok(()) };
+        if args.format != Some(InputFormat::JsonArray) {
+            record.key = record.key.map(|key| schemas.key_from_text(key));
+        }
+        record.key = record.key.or_else(|| args.key.clone().map(String::into_bytes));
+        let record = encode(record, schemas).with_context(|| args.source(number, number))?;
+        batches.add(number, &record, sent).await?;
+    }
+}
+
+/// Reads a table or an array on a separate thread, and numbers its records.
+fn read_rows(
+    args: &ProduceArgs,
+    schemas: &SchemaWriter,
+    limit: InputLimit,
+) -> anyhow::Result<mpsc::Receiver<anyhow::Result<(u64, InputRecord)>>> {
+    let (rows, receiver) = mpsc::channel(PORTIONS_AHEAD);
+    let (format, is_key_json) = (args.format, schemas.has_schema(RecordPart::Key));
+    let options = TableOptions {
+        separator: args.column_separator.or((format == Some(InputFormat::Tsv)).then_some(b'\t')),
+        has_quotes: !args.literal_quotes,
+        key_column: args.key_column.clone(),
+        json_columns: args.json_columns.clone(),
+        is_empty_null: args.null_when_empty,
+        fields: schemas.value_fields(),
+    };
+    let read = move || {
+        let emit = |number, record| rows.blocking_send(Ok((number, record))).is_ok();
+        let key_field = options.key_column.as_deref().map(|name| (name, is_key_json));
+        let result = match input::as_utf8(std::io::stdin().lock()) {
+            Ok(input) if format == Some(InputFormat::JsonArray) => {
+                array::read(input, key_field, &limit, emit)
+            }
+            Ok(input) => table::read(input, &options, &limit, emit),
+            Err(error) => Err(InputError::Io(error).into()),
+        };
+        if let Err(error) = result {
+            let _ = rows.blocking_send(Err(error));
+        }
+    };
+    std::thread::Builder::new().name("stdin".to_owned()).spawn(read).context("failed to start a thread")?;
+    Ok(receiver)
+}
+
 async fn add_files(
     args: &ProduceArgs,
     schemas: &SchemaWriter,
@@ -112,7 +186,8 @@ async fn add_files(
     sent: &mut ProduceSummary,
 ) -> anyhow::Result<()> {
     for (number, path) in (1..).zip(&args.file) {
-        let value = input::read_value(path).with_context(|| format!("failed to read {}", path.display()))?;
+        let value = input::read_value(path, &batches.input_limit())
+            .with_context(|| format!("failed to read {}", path.display()))?;
         let record =
             encode(args.record(None, value), schemas).with_context(|| args.source(number, number))?;
         batches.add(number, &record, sent).await?;
@@ -141,10 +216,10 @@ type LineChunk = Result<Vec<InputLine>, InputError>;
 
 /// Reads lines on a separate thread, because a task cannot block on standard input. Each chunk holds the lines that are
 /// available without waiting.
-fn read_lines(is_raw: bool) -> anyhow::Result<mpsc::Receiver<LineChunk>> {
+fn read_lines(is_raw: bool, limit: InputLimit) -> anyhow::Result<mpsc::Receiver<LineChunk>> {
     let (portions, receiver) = mpsc::channel(PORTIONS_AHEAD);
     let read = move || {
-        let mut lines = Lines::new(std::io::stdin().lock(), is_raw);
+        let mut lines = Lines::new(std::io::stdin().lock(), is_raw, limit);
         loop {
             let (mut portion, mut size) = (Vec::new(), 0);
             let ended = loop {

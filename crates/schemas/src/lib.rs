@@ -4,6 +4,7 @@
 mod avro;
 mod error;
 mod fault;
+mod field_form;
 mod frame;
 mod json;
 mod json_form;
@@ -16,6 +17,7 @@ mod reference;
 
 pub use avro::AvroSchema;
 pub use error::{ComparisonLimit, InvalidSchema, SchemaMismatch};
+pub use field_form::{FieldForm, FieldForms};
 pub use frame::frame;
 pub use json::JsonSchema;
 pub use json_form::JsonForm;

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use crate::avro::AvroSchema;
 use crate::error::{ComparisonLimit, InvalidSchema, SchemaMismatch};
+use crate::field_form::FieldForms;
 use crate::json::JsonSchema;
 use crate::json_form::JsonForm;
 use crate::protobuf::ProtobufSchema;
@@ -216,6 +217,15 @@ impl ParsedSchema {
             ParsedSchema::Avro(schema) => schema.sample(),
             ParsedSchema::Json(schema) => schema.sample(),
             ParsedSchema::Protobuf(schema) => schema.sample(),
+        }
+    }
+
+    /// Returns what the top-level fields accept; in Protobuf, those of the first message.
+    pub fn field_forms(&self) -> FieldForms {
+        match self {
+            ParsedSchema::Avro(schema) => schema.field_forms(),
+            ParsedSchema::Json(schema) => schema.field_forms(),
+            ParsedSchema::Protobuf(schema) => schema.field_forms(),
         }
     }
 

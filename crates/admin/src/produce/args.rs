@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context, bail};
 use chronik_base::topic_name;
 use chronik_records::Compression;
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use super::record::InputRecord;
 use crate::arg_parsers::{self, Separator};
@@ -22,7 +22,8 @@ headers, timestamps, tombstones, line breaks and binary data.
 Examples:
   echo hello | chronik produce greetings
   chronik produce orders --key-separator : < orders.txt          (lines are KEY:VALUE)
-  chronik produce orders --key-separator '\\t' < orders.tsv
+  chronik produce orders --format csv --key-column id --json-columns price,paid < orders.csv
+  chronik produce orders --format json-array < orders.json
   chronik consume orders --format json | chronik produce copy --format json --keep-partitions
   chronik produce images --key logo --file logo.png              (the whole file is one record)
   echo | chronik produce users --key alice --null-when-empty     (a tombstone)
@@ -50,9 +51,22 @@ pub struct ProduceArgs {
     /// a warning
     #[arg(long, short = 'K', value_name = "TEXT", value_parser = arg_parsers::separator, group = "keys")]
     pub(super) key_separator: Option<Separator>,
-    /// Read each line as a JSON object with a value, and optionally a key, headers and a timestamp
-    #[arg(long, value_parser = ["json"], group = "keys", conflicts_with_all = ["null_when_empty", "raw"])]
-    pub(super) format: Option<String>,
+    /// The input's format [default: lines, with a warning if it looks like another]
+    #[arg(long, value_name = "FORMAT")]
+    pub(super) format: Option<InputFormat>,
+    /// The column of a table, or the field of an array's objects, that is also the key
+    #[arg(long, value_name = "NAME", group = "keys", requires = "format")]
+    pub(super) key_column: Option<String>,
+    /// The character between columns, with the escapes \t and \xNN [default: a tab for tsv; otherwise the comma,
+    /// semicolon, tab or | that the header has]
+    #[arg(long, value_name = "CHARACTER", value_parser = column_separator, requires = "format")]
+    pub(super) column_separator: Option<u8>,
+    /// Columns whose cells are JSON, such as numbers [default: the schema decides; without one, all cells are strings]
+    #[arg(long, value_name = "NAME[,...]", value_delimiter = ',', requires = "format")]
+    pub(super) json_columns: Vec<String>,
+    /// Read the quotes in a table as ordinary characters
+    #[arg(long, requires = "format")]
+    pub(super) literal_quotes: bool,
     /// Send each record to the partition that its JSON line names
     #[arg(long, requires = "format")]
     #[arg(conflicts_with_all = ["partition", "key", "key_separator", "file", "null_when_empty", "raw"])]
@@ -67,7 +81,8 @@ pub struct ProduceArgs {
     /// A header to add to every record
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = arg_parsers::header)]
     pub(super) header: Vec<(String, String)>,
-    /// Send an empty line, or an empty value after a key, as a tombstone (a null value)
+    /// Send an empty line, or an empty value after a key, as a tombstone (a null value); in a table, send empty text as
+    /// null
     #[arg(long, short = 'Z')]
     pub(super) null_when_empty: bool,
     /// Send each line's bytes unchanged: keep a trailing carriage return, a byte-order mark and UTF-16
@@ -82,6 +97,30 @@ pub struct ProduceArgs {
     /// --command-config, otherwise all]
     #[arg(long, value_parser = ["all", "-1", "1", "0"])]
     pub(super) acks: Option<String>,
+}
+
+/// A value of `--format`.
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum InputFormat {
+    /// Each line is a value
+    Lines,
+    /// Each line is a JSON object with a value, and optionally a key, headers and a timestamp
+    Json,
+    /// Each element of a JSON array is a value
+    JsonArray,
+    /// Each row after the header becomes a JSON object
+    Csv,
+    /// The same, with tabs
+    Tsv,
+    /// The lines of `kcat -J`
+    Kcat,
+}
+
+fn column_separator(text: &str) -> Result<u8, String> {
+    match arg_parsers::separator(text)?.0[..] {
+        [byte] if byte.is_ascii() && !b"\"\r".contains(&byte) => Ok(byte),
+        _ => Err("expected one ASCII character other than a quote, such as ; or \\t".to_owned()),
+    }
 }
 
 /// A value of `--timestamp`.
@@ -101,6 +140,41 @@ fn record_time(text: &str) -> Result<RecordTime, String> {
 }
 
 impl ProduceArgs {
+    /// Returns whether each line has a record's key and headers too.
+    pub(super) fn has_whole_records(&self) -> bool {
+        matches!(self.format, Some(InputFormat::Json | InputFormat::Kcat))
+    }
+
+    /// Rejects the flags that do not apply to the format. The parser cannot make them depend on its value.
+    pub(super) fn check_flags(&self) -> Result<(), String> {
+        use InputFormat::*;
+        let format = self.format.unwrap_or(Lines);
+        let flags: [(&str, bool, &[InputFormat]); 9] = [
+            ("--key", self.key.is_some(), &[Lines, JsonArray, Csv, Tsv]),
+            ("--key-separator", self.key_separator.is_some(), &[Lines]),
+            ("--raw", self.raw, &[Lines]),
+            ("--null-when-empty", self.null_when_empty, &[Lines, Csv, Tsv]),
+            ("--keep-partitions", self.keep_partitions, &[Json, Kcat]),
+            ("--key-column", self.key_column.is_some(), &[JsonArray, Csv, Tsv]),
+            ("--column-separator", self.column_separator.is_some(), &[Csv, Tsv]),
+            ("--json-columns", !self.json_columns.is_empty(), &[Csv, Tsv]),
+            ("--literal-quotes", self.literal_quotes, &[Csv, Tsv]),
+        ];
+        if let Some((flag, ..)) =
+            flags.iter().find(|(_, is_set, formats)| *is_set && !formats.contains(&format))
+        {
+            let name =
+                format.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned());
+            return Err(format!("{flag} cannot be used with --format {name}"));
+        }
+        let has_keys = self.key.is_some() || self.key_separator.is_some() || self.key_column.is_some();
+        if self.schema.has_key_schema() && !has_keys && !self.has_whole_records() {
+            return Err("a key schema needs keys: add --key, --key-separator, --key-column or --format json"
+                .to_owned());
+        }
+        Ok(())
+    }
+
     /// Returns the record for a line of text or a file.
     pub(super) fn record(&self, key: Option<&[u8]>, value: Vec<u8>) -> InputRecord {
         InputRecord {
@@ -112,7 +186,11 @@ impl ProduceArgs {
 
     /// Names the lines or files with these numbers, which start at 1.
     pub(super) fn source(&self, first: u64, last: u64) -> String {
-        let unit = if self.file.is_empty() { "line" } else { "file" };
+        let unit = match self.format {
+            Some(InputFormat::JsonArray) => "element",
+            _ if self.file.is_empty() => "line",
+            _ => "file",
+        };
         let name = |number: u64| match self.file.get((number as usize).saturating_sub(1)) {
             Some(path) => path.display().to_string(),
             None => number.to_string(),

@@ -6,12 +6,13 @@ use anyhow::{Context, anyhow, bail};
 use chronik_base::ErrorCode;
 use chronik_client::timestamp;
 use chronik_client::{Client, partition_for_key};
-use chronik_records::{BatchBuilder, BatchOptions, Compression};
+use chronik_records::{BatchBuilder, BatchOptions, Compression, DEFAULT_MAX_DECOMPRESSED_BYTES};
 use serde::Serialize;
 
 use super::args::{ProduceArgs, RecordTime};
 use super::record::InputRecord;
 use super::timestamps::TimestampCheck;
+use crate::input::InputLimit;
 use crate::topic_describe;
 
 /// A batch is sent when its records have this many bytes: 512 KiB, below the default limit of every broker.
@@ -19,6 +20,13 @@ const BATCH_BYTES: usize = 512 << 10;
 
 /// Without a metadata quorum there may be no producer id, although the leaders accept writes.
 const PRODUCER_ID_WAIT: std::time::Duration = std::time::Duration::from_secs(2);
+
+/// JSON can be this many times as large as the record that it stands for.
+const TEXT_FACTOR: usize = 8;
+/// Input of up to this size is read even if it is too large, so that the error can name the limit that it needs.
+const INPUT_BYTES_MIN: usize = 32 << 20;
+/// Several times the largest request that a broker accepts by default.
+const INPUT_BYTES_MAX: usize = 512 << 20;
 
 /// The maximum encoding overhead of a record and of a header.
 const AROUND_RECORD: usize = 64;
@@ -92,6 +100,25 @@ impl<'a> RecordAccumulator<'a> {
             producer,
             sequences: BTreeMap::new(),
         })
+    }
+
+    /// Returns the size beyond which input cannot become a record that the topic accepts.
+    pub fn input_limit(&self) -> InputLimit {
+        let topic = &self.args.topic;
+        let check = "check that the input has one record per line, or choose its --format";
+        let (bytes, remedy) = match (self.limit, self.compression) {
+            (Some((limit, setting)), Compression::None) => (
+                limit.saturating_mul(TEXT_FACTOR).max(INPUT_BYTES_MIN),
+                format!(
+                    ", but topic {topic} accepts at most {limit} ({setting}): {check}; or raise that limit"
+                ),
+            ),
+            (limit, _) => (
+                limit.map_or(0, |(limit, _)| limit).max(DEFAULT_MAX_DECOMPRESSED_BYTES),
+                format!(", which is too large for a record: {check}"),
+            ),
+        };
+        InputLimit { bytes: bytes.min(INPUT_BYTES_MAX), remedy }
     }
 
     /// Adds the record for a line. If it does not fit, the earlier records are sent first, so an oversized line is sent

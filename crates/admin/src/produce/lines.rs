@@ -1,7 +1,8 @@
 //! Turns lines of input into records, and warns about those that look wrong.
 
-use super::args::ProduceArgs;
+use super::args::{InputFormat, ProduceArgs};
 use super::record::InputRecord;
+use super::{hints, kcat};
 use crate::input::InputLine;
 use crate::output;
 
@@ -14,24 +15,29 @@ pub struct LineParser<'a> {
     has_value_schema: bool,
     without_key: u64,
     checks_encoding: bool,
+    /// Until the second line shows whether it is a header.
+    first_line: Vec<u8>,
 }
 
 impl<'a> LineParser<'a> {
     /// Creates a parser. With a value schema, values are JSON.
     pub fn new(args: &'a ProduceArgs, has_value_schema: bool) -> Self {
-        Self { args, has_value_schema, without_key: 0, checks_encoding: !args.raw }
+        Self { args, has_value_schema, without_key: 0, checks_encoding: !args.raw, first_line: Vec::new() }
     }
 
     /// Returns the line's record, if it has one.
     pub fn parse(&mut self, line: &InputLine) -> anyhow::Result<Option<InputRecord>> {
-        let (args, is_json) = (self.args, self.args.format.is_some());
+        let (args, is_json) = (self.args, self.args.has_whole_records());
         // A blank line in JSON Lines is not a record, unless it stands for a tombstone.
         let is_blank = line.bytes.trim_ascii().is_empty() && !(args.null_when_empty && line.bytes.is_empty());
         if is_blank && (is_json || self.has_value_schema) {
             return Ok(None);
         }
-        if is_json {
-            return InputRecord::from_json(&line.bytes).map(Some);
+        match args.format {
+            Some(InputFormat::Json) => return InputRecord::from_json(&line.bytes).map(Some),
+            Some(InputFormat::Kcat) => return kcat::parse(&line.bytes).map(Some),
+            None if !args.cluster.is_kafka_script => self.suggest_format(line),
+            _ => {}
         }
         let (key, value) = match &args.key_separator {
             Some(separator) => split(&line.bytes, &separator.0),
@@ -46,17 +52,26 @@ impl<'a> LineParser<'a> {
         Ok(Some(args.record(key, value.to_vec())))
     }
 
-    fn warn(&mut self, InputLine { number, bytes }: &InputLine, has_key: bool) {
-        if *number == 1
-            && !self.args.cluster.is_kafka_script
-            && bytes.starts_with(br#"{"topic":"#)
-            && InputRecord::from_json(bytes).is_ok_and(|record| record.partition.is_some())
-        {
-            output::warning(
-                "line 1 looks like the JSON output of `chronik consume`, and is sent as text; to restore the records \
-                 that such lines describe, use --format json",
-            );
+    fn suggest_format(&mut self, InputLine { number, bytes }: &InputLine) {
+        let hint = match number {
+            1 => {
+                if bytes.len() <= hints::HEADER_BYTES_MAX && self.args.key_separator.is_none() {
+                    self.first_line.clone_from(bytes);
+                }
+                hints::of_first_line(bytes)
+            }
+            2 => hints::of_first_lines(&self.first_line, bytes),
+            _ => None,
+        };
+        if let Some((what, format)) = hint {
+            output::warning(&format!(
+                "line 1 looks like {what}, and is sent as text; to send the records that it describes, use --format \
+                 {format}, or confirm with --format lines"
+            ));
         }
+    }
+
+    fn warn(&mut self, InputLine { number, bytes }: &InputLine, has_key: bool) {
         if self.checks_encoding && std::str::from_utf8(bytes).is_err() {
             self.checks_encoding = false;
             output::warning(&format!(

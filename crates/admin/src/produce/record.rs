@@ -122,7 +122,7 @@ fn bytes(name: &str, json: Option<&RawValue>, digits: Option<String>) -> anyhow:
 }
 
 /// Returns the parser's message without its line number, which is always 1.
-fn problem(error: &serde_json::Error) -> String {
+pub(super) fn problem(error: &serde_json::Error) -> String {
     let message = error.to_string();
     let message = message.rsplit_once(" at line ").map_or(&*message, |(message, _)| message);
     let message: String = message.chars().filter(|c| !c.is_control()).take(PROBLEM_CHARS).collect();

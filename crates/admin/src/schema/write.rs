@@ -6,7 +6,7 @@ use anyhow::{Context, anyhow, bail};
 use chronik_base::text;
 use chronik_client::{HttpUrl, SchemaReference, SchemaRegistry};
 use chronik_records::RecordPart;
-use chronik_schemas::{ParsedSchema, SchemaType, frame, parse_value};
+use chronik_schemas::{FieldForms, ParsedSchema, SchemaType, frame, parse_value};
 use clap::{Args, ValueEnum};
 
 use super::{parse, registry, registry_error, registry_url};
@@ -34,13 +34,13 @@ pub struct SchemaArgs {
     #[arg(conflicts_with = "value_schema_id")]
     value_schema_reference: Vec<SchemaReference>,
     /// Read each key as JSON and encode it with the schema that has this id
-    #[arg(long, value_name = "N", value_parser = arg_parsers::positive::<i32>, requires = "keys")]
+    #[arg(long, value_name = "N", value_parser = arg_parsers::positive::<i32>)]
     key_schema_id: Option<i32>,
     /// Encode keys with the latest schema of this subject
-    #[arg(long, value_name = "SUBJECT", conflicts_with = "key_schema_id", requires = "keys")]
+    #[arg(long, value_name = "SUBJECT", conflicts_with = "key_schema_id")]
     key_schema_subject: Option<String>,
     /// Encode keys with the schema in this file, which is registered under TOPIC-key or --key-schema-subject
-    #[arg(long, value_name = "FILE", conflicts_with = "key_schema_id", requires = "keys")]
+    #[arg(long, value_name = "FILE", conflicts_with = "key_schema_id")]
     key_schema_file: Option<PathBuf>,
     /// The type of the key schema file
     #[arg(long, value_name = "TYPE", requires = "key_schema_file", conflicts_with = "key_schema_id")]
@@ -85,6 +85,11 @@ struct PartWriter {
 }
 
 impl SchemaArgs {
+    /// Returns whether a flag selects a schema for keys.
+    pub fn has_key_schema(&self) -> bool {
+        self.key_schema_id.is_some() || self.key_schema_subject.is_some() || self.key_schema_file.is_some()
+    }
+
     /// Creates the encoder for a topic's records.
     pub async fn writer(&self, cluster: &ConnectArgs, topic: &str) -> anyhow::Result<SchemaWriter> {
         let key = SchemaSelection {
@@ -175,6 +180,18 @@ impl SchemaWriter {
     /// Whether this part is read as JSON and encoded.
     pub fn has_schema(&self, part: RecordPart) -> bool {
         self.of(part).is_some()
+    }
+
+    /// Returns the fields of the value's schema, if there is one.
+    pub fn value_fields(&self) -> Option<FieldForms> {
+        self.value.as_ref().map(|writer| writer.schema.field_forms())
+    }
+
+    /// Returns the JSON for a key without a type: a string, unless the key's schema rejects that.
+    pub fn key_from_text(&self, text: Vec<u8>) -> Vec<u8> {
+        let Some(writer) = &self.key else { return text };
+        let string = serde_json::Value::from(String::from_utf8_lossy(&text)).to_string().into_bytes();
+        if writer.write(&string).is_ok() { string } else { text }
     }
 
     /// Encodes a key or value from JSON, if it has a schema. Null stays null.

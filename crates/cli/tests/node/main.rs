@@ -37,6 +37,7 @@ mod log_repairs;
 mod memory_limit;
 mod offline_log;
 mod overload;
+mod produce_files;
 mod profiles;
 mod proxy_protocol;
 mod quarantine;

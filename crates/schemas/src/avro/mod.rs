@@ -35,8 +35,10 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use self::parse::AvroParser;
-use self::types::{AvroKind, AvroTypeId, Types};
-use crate::{ComparisonLimit, InvalidSchema, JsonForm, ReferencedSchema, SchemaMismatch};
+use self::types::{AvroKind, AvroTypeId, Logical, Types};
+use crate::{
+    ComparisonLimit, FieldForm, FieldForms, InvalidSchema, JsonForm, ReferencedSchema, SchemaMismatch,
+};
 
 /// An Apache Avro schema. Its functions mirror those of [`ParsedSchema`](crate::ParsedSchema).
 #[derive(Clone, Debug)]
@@ -121,6 +123,30 @@ impl AvroSchema {
 
     pub(crate) fn encode_as(&self, form: JsonForm, value: &Value) -> Result<Vec<u8>, SchemaMismatch> {
         Ok(encode::encode(&self.0.types, self.0.root, value, form)?)
+    }
+
+    pub(crate) fn field_forms(&self) -> FieldForms {
+        let types = &self.0.types;
+        let AvroKind::Record(_, fields) = &types.get(self.0.root).kind else { return FieldForms::new() };
+        let form = |id: &AvroTypeId| {
+            let branches = match &types.get(*id).kind {
+                AvroKind::Union(branches) => branches.as_slice(),
+                _ => std::slice::from_ref(id),
+            };
+            let mut form = FieldForm::default();
+            for one in branches.iter().map(|branch| types.get(*branch)) {
+                match (&one.kind, one.logical) {
+                    (AvroKind::Null, _) => form.is_nullable = true,
+                    (AvroKind::String | AvroKind::Enum(..), _)
+                    | (AvroKind::Bytes | AvroKind::Fixed(..), None | Some(Logical::Uuid)) => {
+                        form.is_text = true
+                    }
+                    _ => {}
+                }
+            }
+            form
+        };
+        fields.iter().map(|field| (field.name.clone(), form(&field.of))).collect()
     }
 
     pub(crate) fn name(&self) -> Option<String> {

@@ -6,6 +6,7 @@ mod compare;
 mod decimal;
 mod documents;
 mod draft;
+mod fields;
 mod fingerprint;
 mod matching;
 mod messages;
@@ -24,7 +25,7 @@ use self::canonical::CanonicalJson;
 use self::documents::SchemaDocuments;
 use self::model::Model;
 use self::validate::JsonValidator;
-use crate::{ComparisonLimit, InvalidSchema, ReferencedSchema, SchemaMismatch, json_text};
+use crate::{ComparisonLimit, FieldForms, InvalidSchema, ReferencedSchema, SchemaMismatch, json_text};
 
 /// A JSON Schema. Its functions mirror those of [`ParsedSchema`](crate::ParsedSchema).
 #[derive(Clone, Debug)]
@@ -96,6 +97,13 @@ impl JsonSchema {
         let text = value.to_string();
         validator.check(value, text.len())?;
         Ok(text.into_bytes())
+    }
+
+    pub(crate) fn field_forms(&self) -> FieldForms {
+        let mut model = Model::default();
+        build::build(&self.0.documents, &mut model)
+            .map(|root| fields::forms(&model, root))
+            .unwrap_or_default()
     }
 
     pub(crate) fn name(&self) -> Option<String> {

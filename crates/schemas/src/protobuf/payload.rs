@@ -10,7 +10,7 @@ use super::file::{ProtoFile, ProtoType, messages};
 use super::names::within;
 use super::values::{self, DEEPEST, MessageTypes, RootMessage};
 use super::{ProtobufSchema, known};
-use crate::{JsonForm, SchemaMismatch};
+use crate::{FieldForms, JsonForm, SchemaMismatch};
 
 impl ProtobufSchema {
     pub(crate) fn decode_as(&self, form: JsonForm, bytes: &[u8]) -> Result<Value, SchemaMismatch> {
@@ -42,6 +42,10 @@ impl ProtobufSchema {
         };
         bytes.extend(message);
         Ok(bytes)
+    }
+
+    pub(crate) fn field_forms(&self) -> FieldForms {
+        self.types().map(MessageTypes::field_forms).unwrap_or_default()
     }
 
     /// Returns an example of the first message.

@@ -4,6 +4,9 @@ use std::collections::HashMap;
 
 use prost_reflect::{DescriptorPool, EnumDescriptor, Kind, MessageDescriptor};
 
+use super::well_known::WellKnownType;
+use crate::{FieldForm, FieldForms};
+
 /// All messages and enums of a schema and its imports, by full name.
 #[derive(Debug)]
 pub(in crate::protobuf) struct MessageTypes {
@@ -74,6 +77,21 @@ impl MessageTypes {
 
     pub(super) fn message(&self, name: &str) -> Option<&MessageLayout> {
         self.messages.get(name)
+    }
+
+    /// Returns the forms of the first message's fields.
+    pub(in crate::protobuf) fn field_forms(&self) -> FieldForms {
+        let Some(layout) = self.roots.first().and_then(|root| self.message(&root.name)) else {
+            return FieldForms::new();
+        };
+        let form = |field: &FieldLayout| {
+            let wrapped = field.kind.as_message().and_then(|message| WellKnownType::of(message.full_name()));
+            let is_text = matches!(field.shape, FieldShape::Implicit | FieldShape::Explicit)
+                && (matches!(field.kind, Kind::String | Kind::Bytes)
+                    || matches!(wrapped, Some(WellKnownType::Wrapper(Kind::String | Kind::Bytes))));
+            FieldForm { is_text, is_nullable: false }
+        };
+        layout.numbers.keys().filter_map(|name| Some((name.clone(), form(layout.named(name)?)))).collect()
     }
 
     /// Returns the name of an enum constant.
