@@ -130,7 +130,8 @@ impl ShareReader {
     pub fn may_retry(error: &ClientError) -> bool {
         use ClientError::{BrokerUnreachable, Io, NoBootstrap, TimedOut};
         use ErrorCode::{
-            InvalidShareSessionEpoch, RequestTimedOut, ShareSessionLimitReached, ShareSessionNotFound,
+            InvalidShareSessionEpoch, KafkaStorageError, RequestTimedOut, ShareSessionLimitReached,
+            ShareSessionNotFound,
         };
         error.is_temporary()
             || matches!(error, Io { .. } | NoBootstrap(_) | BrokerUnreachable { .. } | TimedOut { .. })
@@ -138,6 +139,7 @@ impl ShareReader {
                 error.code(),
                 Some(
                     InvalidShareSessionEpoch
+                        | KafkaStorageError
                         | RequestTimedOut
                         | ShareSessionLimitReached
                         | ShareSessionNotFound

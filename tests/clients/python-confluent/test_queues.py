@@ -1,7 +1,9 @@
 """Queues lose no job when workers fail, and have retries, delays and redrive."""
 
 import base64
+import contextlib
 import os
+import signal
 import socket
 import subprocess
 import sys
@@ -195,6 +197,104 @@ def test_delayed_jobs_block_no_others_and_survive_a_crash(start):
     queue.restart()
     assert deliveries(queue.receive("limit=500&timeout=20000")) == [("soon", 1)] and now_ms() >= due
     assert queue.counts("ready", "in_flight", "delayed") == [0, 1, 5000]
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_rolling_restarts_spend_no_delivery(start, nodes):
+    queue = Queue(start("cluster", nodes=nodes), "share.record.lock.duration.ms=1h", "share.delivery.count.limit=2", partitions=3)
+    queue.add(*({"value": number, "partition": number} for number in range(3)))
+    held = {}
+
+    def receive_all():
+        held.update({one["value"]: one for one in queue.receive("limit=500&timeout=500")})
+        return queue.counts("in_flight") == [3]
+
+    for id in queue.cluster.nodes:
+        eventually("all jobs are held", receive_all)
+        queue.cluster.stop(id)
+        queue.cluster.launch(id)
+        queue.cluster.run("cluster", "status", "--wait")
+        eventually("the node is ready", queue.cluster.nodes[id].is_ready)
+    eventually("all jobs are held", receive_all)
+    assert sorted(deliveries(held.values())) == [(0, 1), (1, 1), (2, 1)]
+
+
+def test_a_restart_spends_no_delivery_of_a_connected_worker(start):
+    queue = Queue(start("cluster"), "share.record.lock.duration.ms=1h")
+    queue.add("job")
+    command = [os.environ["BROKER"], "consume", "jobs", "--share-group=workers", "--exec=sleep 600", "-b", queue.cluster.bootstrap]
+    with subprocess.Popen(command, start_new_session=True) as worker:
+        try:
+            eventually("the job is held", lambda: queue.counts("in_flight") == [1])
+            queue.cluster.stop(1)
+        finally:
+            os.killpg(worker.pid, signal.SIGKILL)
+    queue.cluster.launch(1)
+    queue.cluster.run("cluster", "status", "--wait")
+    assert deliveries(queue.receive("timeout=20000")) == [("job", 1)]
+
+
+@pytest.mark.parametrize("fault", ["missing", "hanging"])
+def test_jobs_that_the_bucket_does_not_return_block_no_others(start, bucket_path, fault):
+    topic = ["remote.storage.enable=true", "local.retention.ms=1"]
+    queue = Queue(start("cluster", "--remote-upload-interval-ms=100"), DUE, "share.partition.max.record.locks=100", topic=topic)
+    uploads = []
+    for values in [range(150), range(150, 155)]:
+        queue.add(*values)
+        # With a due time header, a report reads all jobs.
+        eventually("the jobs are read", lambda end=values.stop: queue.counts("ready") == [end])
+        eventually("only remote jobs", lambda: queue.metric('chronik_partition_size_bytes{topic="jobs"') == 0)
+        uploads.append({path: path.read_bytes() for path in bucket_path.rglob("*.segment")})
+    queue.cluster.run("topic", "alter", "jobs", "--set=local.retention.ms=-2")
+    queue.cluster.stop(1)
+    broken = {path: content for path, content in uploads[0].items() if b"149" in content}
+    for path in broken:
+        path.unlink()
+        if fault == "hanging":
+            os.mkfifo(path)
+    queue.cluster.launch(1)
+    queue.cluster.run("cluster", "status", "--wait")
+
+    def drain(count):
+        received = []
+
+        def attempt():
+            with contextlib.suppress(urllib.error.HTTPError):
+                held = queue.receive("limit=500&timeout=1000")
+                queue.apply("acknowledge", held)
+                received.extend(held)
+            return len(received) >= count
+
+        eventually(f"{count} jobs", attempt)
+        return sorted(deliveries(received))
+
+    queue.add(*range(155, 175))
+    first = 150 if fault == "missing" else 155
+    assert drain(175 - first) == [(value, 1) for value in range(first, 175)]
+    with pytest.raises(urllib.error.HTTPError, match="503"):
+        queue.receive()
+    eventually("the warning", lambda: f"{first} ready records wait" in queue.warnings())
+    if fault == "missing":
+        for path, content in broken.items():
+            path.write_bytes(content)
+        assert drain(150) == [(value, 1) for value in range(150)]
+        until("no warning", lambda: "records wait" not in queue.warnings())
+        assert queue.receive() == []
+
+
+@pytest.mark.parametrize("isolation, jobs", [("read_committed", 6), ("read_uncommitted", 10)])
+def test_markers_and_aborted_records_are_not_counted_as_jobs(start, isolation, jobs):
+    queue = Queue(start("cluster"), f"share.isolation.level={isolation}")
+    producer = queue.cluster.producer(transactional_id="jobs")
+    producer.init_transactions()
+    for end in [producer.commit_transaction, producer.abort_transaction] * 2 + [producer.commit_transaction]:
+        producer.begin_transaction()
+        queue.cluster.produce("jobs", [b"job"] * 2, producer)
+        end()
+    until("the last marker", lambda: queue.cluster.http("/v1/groups/workers")["lag"] == 15)
+    until("the count", lambda: queue.counts("ready") == [jobs])
+    queue.cluster.run("topic", "empty", "jobs")
+    assert queue.counts("ready", "retention") == [0, jobs]
 
 
 @pytest.mark.parametrize("copies", [[], [COPIES]])

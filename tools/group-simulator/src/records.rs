@@ -19,10 +19,14 @@ pub(crate) struct RecordHistory {
     pub(crate) is_gap: bool,
     pub(crate) is_dead_letter: bool,
     locks: Vec<RecordLock>,
-    /// The acquisitions that were not reverted.
+    /// The acquisitions that were neither reverted nor interrupted by a reload.
     attempts: i16,
     /// The delivery count and the load of each delivery.
     deliveries: Vec<(i16, u64)>,
+    /// The load and the delivery count of each acquisition.
+    acquisitions: Vec<(u64, i16)>,
+    /// The releases, each with the number of its request, its delivery count, and the number of its confirmation.
+    releases: Vec<(u64, i16, Option<u64>)>,
     was_accepted: bool,
     was_rejected: bool,
     /// The number of the first confirmation that the record was accepted or rejected.
@@ -38,23 +42,20 @@ impl RecordHistory {
         self.locks.iter().find(|lock| lock.load == load && lock.until_ms > now).map(|lock| lock.member)
     }
 
-    pub(crate) fn on_acquired(&mut self, lock: RecordLock, now: u64) -> Result<(), String> {
+    pub(crate) fn on_acquired(&mut self, lock: RecordLock, count: i16, now: u64) -> Result<(), String> {
         if let Some(holder) = self.holder(lock.load, now) {
             return Err(format!("is acquired by m{} while m{holder} holds it", lock.member));
         }
         self.locks.push(lock);
+        self.acquisitions.push((lock.load, count));
         self.attempts += 1;
         Ok(())
     }
 
-    /// Returns false if the lock has ended in the meantime. The acquisition then counts as a failed delivery.
-    pub(crate) fn on_reverted(&mut self, lock: RecordLock, now: u64) -> bool {
-        self.locks.extract_if(.., |held| held.number == lock.number && held.until_ms > now).count() > 0
-    }
-
-    /// Until then, the next leader cannot distinguish the acquisition from a failed delivery.
-    pub(crate) fn on_revert_stored(&mut self) {
-        self.attempts -= 1;
+    /// Ends the selected locks without a failed delivery, unless they have expired.
+    pub(crate) fn on_interrupted(&mut self, now: u64, is_selected: impl Fn(&RecordLock) -> bool) {
+        self.attempts -=
+            self.locks.extract_if(.., |held| is_selected(held) && held.until_ms > now).count() as i16;
     }
 
     pub(crate) fn on_released(&mut self, load: u64, member: usize) {
@@ -65,6 +66,12 @@ impl RecordHistory {
     pub(crate) fn on_acknowledged(&mut self, action: AcknowledgeType, renewed: RecordLock) {
         self.was_accepted |= action == AcknowledgeType::Accept;
         self.was_rejected |= action == AcknowledgeType::Reject;
+        if action == AcknowledgeType::Release
+            && self.locks.iter().any(|lock| (lock.load, lock.member) == (renewed.load, renewed.member))
+        {
+            let latest = self.acquisitions.iter().rfind(|(load, _)| *load == renewed.load);
+            self.releases.extend(latest.map(|(_, count)| (renewed.number, *count, None)));
+        }
         if action != AcknowledgeType::Renew {
             self.on_released(renewed.load, renewed.member);
         } else if let Some(lock) =
@@ -78,19 +85,28 @@ impl RecordHistory {
         self.confirmed.get_or_insert(number);
     }
 
+    pub(crate) fn on_release_confirmed(&mut self, request: u64, number: u64) {
+        for (.., confirmed) in self.releases.iter_mut().filter(|(own, ..)| *own == request) {
+            *confirmed = Some(number);
+        }
+    }
+
     /// A delivery that was acquired before the confirmation may arrive after it, like any delayed response.
     pub(crate) fn on_delivered(&mut self, lock: RecordLock, count: i16, limit: i16) -> Result<(), String> {
-        // A reload grants one more delivery to a record whose last one had no outcome.
-        let repeats =
-            |(earlier, load): &(i16, u64)| *earlier == count && (count < limit || *load == lock.load);
         if self.is_gap {
             Err("is delivered, but is a marker".to_owned())
         } else if self.confirmed.is_some_and(|confirmed| confirmed < lock.number) {
             Err("is delivered after its acknowledgement was confirmed".to_owned())
         } else if !(1..=limit).contains(&count) {
             Err(format!("has delivery count {count}, but the limit is {limit}"))
-        } else if self.deliveries.iter().any(repeats) {
+        } else if self.deliveries.contains(&(count, lock.load)) {
             Err(format!("is delivered twice with delivery count {count}"))
+        } else if self
+            .releases
+            .iter()
+            .any(|(_, failed, at)| at.is_some_and(|at| at < lock.number) && (count..limit).contains(failed))
+        {
+            Err(format!("has delivery count {count} after the release of that delivery was confirmed"))
         } else {
             self.deliveries.push((count, lock.load));
             Ok(())

@@ -75,8 +75,6 @@ struct OpenedShareState {
     stored: u64,
     /// The revision in `state`. It is being written while it exceeds `stored`.
     writing: u64,
-    /// The reverts that are not stored yet, as revision and offset.
-    reverts: Vec<(u64, i64)>,
 }
 
 /// The leader of one partition in one leader epoch.
@@ -294,16 +292,11 @@ impl GroupWorld {
                     pages: Vec::new(),
                     stored: 0,
                     writing: 0,
-                    reverts: Vec::new(),
                 });
             }
             Ok(_) => {
                 let Some(opened) = &mut self.shares.leaders[leader].opened else { return };
                 opened.stored = opened.writing;
-                let reverts = opened.reverts.extract_if(.., |(revision, _)| *revision <= opened.stored);
-                for (_, offset) in reverts.collect::<Vec<_>>() {
-                    self.update_records(leader, offset, offset, RecordHistory::on_revert_stored);
-                }
             }
             Err(ErrorCode::FencedStateEpoch | ErrorCode::FencedLeaderEpoch | ErrorCode::GroupIdNotFound) => {
                 return self.close_state(leader);
@@ -315,7 +308,12 @@ impl GroupWorld {
 
     fn close_state(&mut self, leader: usize) {
         let led = &mut self.shares.leaders[leader];
-        (led.opened, led.in_flight) = (None, None);
+        led.in_flight = None;
+        if let (Some(opened), Some(log)) = (led.opened.take(), self.shares.logs.get_mut(&led.partition)) {
+            log.records
+                .iter_mut()
+                .for_each(|record| record.on_interrupted(self.now, |lock| lock.load == opened.load));
+        }
         for reply in std::mem::take(&mut led.deferred) {
             self.transmit(GroupWorldEvent::ShareResponse(reply.caller, Err(ErrorCode::NotLeaderOrFollower)));
         }
@@ -387,7 +385,7 @@ impl GroupWorld {
                 for range in &reply.acquired {
                     self.note(|| format!("l{leader}: m{member} acquires {range:?}"));
                     self.check_records(leader, range.first, range.last, |record| {
-                        record.on_acquired(lock, now)
+                        record.on_acquired(lock, range.deliveries, now)
                     });
                 }
             }
@@ -411,6 +409,12 @@ impl GroupWorld {
             self.acknowledged += range.last.abs_diff(range.first) + 1;
             self.update_records(leader, range.first, range.last, |record| record.on_confirmed(number));
         }
+        if let Some(range) = reply.acknowledged.filter(|range| range.action == AcknowledgeType::Release) {
+            let number = self.next_number();
+            self.update_records(leader, range.first, range.last, |record| {
+                record.on_release_confirmed(lock.number, number)
+            });
+        }
         self.transmit(GroupWorldEvent::ShareResponse(reply.caller, Ok((leader, reply.acquired))));
     }
 
@@ -421,9 +425,9 @@ impl GroupWorld {
         let led = &mut self.shares.leaders[leader];
         if let (Some(opened), Some(log)) = (&mut led.opened, self.shares.logs.get_mut(&led.partition)) {
             opened.machine.revert(&self.members[lock.member].id, &reply.acquired);
-            let offsets = reply.acquired.iter().flat_map(|range| range.first..=range.last);
-            let reverted = offsets.filter(|offset| log.records[*offset as usize].on_reverted(lock, now));
-            opened.reverts.extend(reverted.map(|offset| (opened.machine.revision(), offset)));
+            for offset in reply.acquired.iter().flat_map(|range| range.first..=range.last) {
+                log.records[offset as usize].on_interrupted(now, |held| held.number == lock.number);
+            }
         }
         self.transmit(GroupWorldEvent::ShareResponse(reply.caller, Err(ErrorCode::RequestTimedOut)));
     }

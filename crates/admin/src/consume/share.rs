@@ -5,6 +5,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use chronik_base::ErrorCode;
 use chronik_client::{AcquiredPartition, Client, ShareReader};
 
 use super::args::ConsumeArgs;
@@ -61,6 +62,7 @@ async fn consume(
     let mut signals = StopSignals::install().context("failed to install signal handlers")?;
     let max = args.max.unwrap_or(u64::MAX);
     let (mut left, mut healthy_at, mut idle_since) = (max, Instant::now(), None);
+    let mut has_warned = false;
     while left > 0 {
         let limit =
             i32::try_from(left).unwrap_or(i32::MAX).min(if args.exec.is_some() { 1 } else { FETCH_RECORDS });
@@ -70,7 +72,16 @@ async fn consume(
             fetched = reader.fetch(limit, IDLE_EXIT) => fetched,
         };
         let may_wait = healthy_at.elapsed() < args.cluster.timeout();
+        let is_unreadable =
+            fetched.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::KafkaStorageError));
         match fetched {
+            // Other records may still arrive.
+            Err(error) if args.follow && is_unreadable => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    output::warning(&format!("{error}; waiting for records that can be read"));
+                }
+                healthy_at = Instant::now();
+            }
             Err(error) if may_wait && ShareReader::may_retry(&error) => idle_since = None,
             Err(error) => return Err(error.into()),
             Ok(acquired) if !acquired.is_empty() => {

@@ -11,6 +11,7 @@ use chronik_records::Batches;
 
 use super::due_time;
 use super::partition::LoadedShareState;
+use super::suspension::{SLOW_READ, suspend};
 
 /// The size of one read.
 const READ_BYTES: Capacity = Capacity::new(1 << 20, 100);
@@ -26,6 +27,8 @@ pub(super) struct AcquiredBatches {
     pub(super) is_unfinished: bool,
     /// Whether the attempt stopped at records that are being loaded from disk, or must wait for a write of the state.
     pub(super) is_loading: bool,
+    /// Whether records are due that cannot be read now.
+    pub(super) has_unreadable: bool,
 }
 
 /// Returns the batches of a read without those of aborted transactions, and the next offset.
@@ -38,6 +41,23 @@ fn batches_of(read: ReadOutcome) -> Result<(Bytes, i64), ErrorCode> {
 /// Acquires records whose batches fit into `room` bytes. With `is_first`, the first batch may exceed that. If the
 /// records are not cached, `wait` is notified once they are loaded.
 pub(super) fn acquire(
+    reader: (&PartitionReader, &Arc<FetchWait>),
+    partition: &Arc<Partition>,
+    loaded: &mut LoadedShareState,
+    acquisition: &mut RecordAcquisition,
+    room: (usize, bool),
+    max_decompressed: usize,
+) -> Result<AcquiredBatches, ErrorCode> {
+    let mut taken = read_and_acquire(reader, partition, loaded, acquisition, room, max_decompressed)?;
+    if loaded.machine.suspended_below() > 0 {
+        taken.has_unreadable = true;
+        // The first test may succeed.
+        taken.is_loading |= loaded.read_error.is_none();
+    }
+    Ok(taken)
+}
+
+fn read_and_acquire(
     (reader, wait): (&PartitionReader, &Arc<FetchWait>),
     partition: &Arc<Partition>,
     loaded: &mut LoadedShareState,
@@ -73,7 +93,19 @@ pub(super) fn acquire(
             Some(Ok((_, next_offset))) if next_offset <= from => read(bound, 0, true),
             read => read,
         };
+        // Only records that the group has read before can be passed over.
+        let may_suspend = from < machine.end_offset();
+        let earlier = loaded.remote_read.take().filter(|(offset, _)| *offset == from);
         let Some(read) = read else {
+            if from < partition.local_start() {
+                let (_, since_ms) = earlier.unwrap_or((from, loaded.used_ms));
+                let is_slow = u128::from(loaded.used_ms.saturating_sub(since_ms)) >= SLOW_READ.as_millis();
+                if is_slow && may_suspend {
+                    suspend(machine, partition, from);
+                    continue;
+                }
+                (loaded.remote_read, taken.has_unreadable) = (Some((from, since_ms)), is_slow);
+            }
             taken.is_loading = true;
             return Ok(taken);
         };
@@ -81,6 +113,10 @@ pub(super) fn acquire(
             Ok(read) => read,
             // Retention has just deleted the offset.
             Err(ErrorCode::OffsetOutOfRange) if from < partition.log_start() => continue,
+            Err(_) if may_suspend => {
+                suspend(machine, partition, from);
+                continue;
+            }
             Err(_) if taken.bytes > 0 => return Ok(taken),
             Err(error) => return Err(error),
         };
@@ -89,6 +125,12 @@ pub(super) fn acquire(
         }
         for batch in Batches::new(&bytes) {
             let Ok(batch) = batch else {
+                if let Some(from) =
+                    machine.next_offset(acquisition).filter(|from| *from < machine.end_offset())
+                {
+                    suspend(machine, partition, from);
+                    continue 'reads;
+                }
                 return if taken.bytes > 0 { Ok(taken) } else { Err(ErrorCode::CorruptMessage) };
             };
             let header = batch.header();

@@ -107,11 +107,13 @@ async fn drive(
         config,
         view,
         dead_letter_error: None,
+        remote_read: None,
+        read_error: None,
         used_ms: groups.node.now_ms(),
     });
     led.wake_fetches();
 
-    let mut dead_letters: Option<JoinHandle<()>> = None;
+    let [mut dead_letters, mut resumption]: [Option<JoinHandle<()>>; 2] = Default::default();
     loop {
         check_leadership(led)?;
         let (now_ms, stored) = (groups.node.now_ms(), led.progress.borrow().stored);
@@ -129,11 +131,20 @@ async fn drive(
                 machine.touch();
             }
             let write = (machine.revision() > stored).then(|| machine.next_write());
-            (write, machine.next_deadline(), machine.next_dead_letters().is_some())
+            (
+                write,
+                machine.next_deadline(),
+                machine.next_dead_letters().is_some(),
+                machine.suspended_below() > 0,
+            )
         });
-        let ((write, deadline, has_dead_letters), revision) = step.ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let ((write, deadline, has_dead_letters, has_suspended), revision) =
+            step.ok_or(ErrorCode::NotLeaderOrFollower)?;
         if has_dead_letters && dead_letters.as_ref().is_none_or(JoinHandle::is_finished) {
             dead_letters = Some(groups.runtime.spawn(shares.clone().write_dead_letters(led.clone())));
+        }
+        if has_suspended && resumption.as_ref().is_none_or(JoinHandle::is_finished) {
+            resumption = Some(groups.runtime.spawn(shares.clone().resume_records(led.clone())));
         }
         if let Some((state, pages)) = write {
             let call = ShareStateCall { state, pages, ..call.clone() };

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::acquire::{AcquiredBatches, acquire};
 use super::isolation::PAUSE_POLL;
+use super::suspension::SLOW_READ;
 use super::{LedSharePartition, ShareGroups, ShareSession};
 
 /// How long a fetch waits at least for a partition's state or records to load.
@@ -57,6 +58,8 @@ struct FetchedShare {
     needs_check: bool,
     /// Whether its next records are being loaded from disk.
     is_cold: bool,
+    /// Whether records are due that cannot be read. That is the error of a response without records.
+    has_unreadable: bool,
     delivery: ShareDelivery,
     /// The revision that must be stored before the fetch may respond, or 0.
     revision: u64,
@@ -95,6 +98,7 @@ impl ShareFetch {
                 led,
                 needs_check,
                 is_cold: false,
+                has_unreadable: false,
                 delivery: ShareDelivery::default(),
                 revision: 0,
             }
@@ -244,7 +248,10 @@ impl ShareFetch {
                         one.revision = revision;
                     }
                     bytes += batches.bytes;
-                    one.is_cold = batches.is_loading;
+                    (one.is_cold, one.has_unreadable) = (batches.is_loading, batches.has_unreadable);
+                    if batches.is_loading {
+                        retry_in = retry_in.min(SLOW_READ / 4);
+                    }
                     if batches.is_unfinished {
                         retry_in = Duration::ZERO;
                     }
@@ -267,6 +274,7 @@ impl ShareFetch {
     }
 
     async fn deliver(&mut self) -> Vec<(PartitionKey, Result<ShareDelivery, ErrorCode>)> {
+        let is_empty = self.partitions.iter().all(|one| one.delivery.acquired.is_empty());
         // Each HTTP receive is a member of its own.
         let needs_isolation = self.acquisition.is_last && self.connection.preauthorization().is_none();
         if needs_isolation && !self.shares.isolate(&self.session).await {
@@ -275,6 +283,9 @@ impl ShareFetch {
         let (since, mut outcomes) = (Instant::now(), Vec::new());
         for one in &mut self.partitions {
             match &one.led {
+                Ok(_) if one.has_unreadable && is_empty => {
+                    outcomes.push((one.key, Err(ErrorCode::KafkaStorageError)))
+                }
                 Ok(_) if one.delivery.acquired.is_empty() => {}
                 Ok(led) => {
                     if let Err(error) = led.stored(one.revision, since).await {

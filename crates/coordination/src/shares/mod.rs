@@ -17,6 +17,7 @@ mod pauses;
 mod report;
 mod session_table;
 mod sessions;
+mod suspension;
 
 pub use acknowledge::PendingAcknowledgement;
 pub use dead_letter_topics::DeadLetterTopics;

@@ -46,6 +46,10 @@ pub(super) struct LoadedShareState {
     pub(super) used_ms: u64,
     /// Why the pending dead letters are not written.
     pub(super) dead_letter_error: Option<String>,
+    /// The offset that is being loaded from the object store, and since when on the monotonic clock.
+    pub(super) remote_read: Option<(i64, u64)>,
+    /// Why suspended records cannot be read, once a test has failed.
+    pub(super) read_error: Option<String>,
 }
 
 impl LoadedShareState {

@@ -17,7 +17,7 @@ use chronik_protocol::messages::describe_share_group_offsets::{
 };
 use chronik_protocol::messages::share_group_records::ShareTotals;
 use chronik_protocol::{Str, encode_payload};
-use chronik_records::Batches;
+use chronik_records::{Batch, Batches};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -190,26 +190,32 @@ impl ShareGroups {
         {
             led.stored(revision, started).await?;
         }
+        while started.elapsed() < SCAN_TIME && self.find_gaps(&led).await.is_some() {}
         let counted = led.change(|loaded| {
             loaded.used_ms = self.groups.node.now_ms();
             let (bound, machine) = (loaded.readable_end(&partition), &mut loaded.machine);
             machine.delete_before(partition.log_start());
             machine.touch();
             let counts = machine.counts();
-            report.ready = counts.ready + (bound - machine.end_offset()).max(0);
+            report.ready = counts.ready + machine.unread_gaps.records_in(machine.end_offset()..bound);
             (report.in_flight, report.delayed, report.archiving) = (counts.in_flight, counts.delayed, counts.archiving);
             set_totals(report, machine.totals());
             report.problems = Vec::from_iter(loaded.dead_letter_error.clone().map(Str::from));
+            report.problems.extend(loaded.read_error.as_ref().map(|error| {
+                let count: i64 = machine.suspended().map(|(first, last)| last - first + 1).sum();
+                format!("{count} ready records wait, because reading them fails ({error}): see `chronik cluster status`").into()
+            }));
             report.problems.extend(match machine.is_coordinator_full {
                 _ if !machine.is_full() => None,
                 true => Some("no new records are read, because the waiting ones fill the coordinator's memory: raise max.group.bytes.per.node".into()),
                 false => Some("no new records are read, because the partition has the maximum of waiting ones: add partitions, or use shorter delays".into()),
             });
-            (machine.start_offset(), [machine.first_due_ms(), machine.last_due_ms()], loaded.is_read_committed())
+            let start = machine.start_offset().max(partition.log_start());
+            (Some(start).filter(|start| *start >= machine.suspended_below()), [machine.first_due_ms(), machine.last_due_ms()], loaded.is_read_committed())
         });
         let ((start, due_ms, is_committed), revision) = counted.ok_or(ErrorCode::None)?;
         led.stored(revision, started).await?;
-        let start = start.max(partition.log_start());
+        let Some(start) = start else { return Ok(()) };
         match self.first_timestamp(&led, start, is_committed).await {
             Ok(Some(timestamp)) => self.add_retention(report, &partition, (start, timestamp), due_ms),
             Ok(None) | Err(ErrorCode::OffsetOutOfRange) => {}
@@ -275,6 +281,27 @@ impl ShareGroups {
         });
         let (needs_write, revision) = admitted.filter(|_| next_offset > from)?;
         Some(if needs_write? { revision } else { 0 })
+    }
+
+    /// Looks for markers and aborted transactions in some local records that no fetch has reached. Returns `None` at the
+    /// end. A partition without transactions is not read.
+    async fn find_gaps(&self, led: &LedSharePartition) -> Option<()> {
+        let partition = &led.partition;
+        let next = led.change(|loaded| {
+            self.refresh_config(led, loaded);
+            let (end, is_committed) = (loaded.machine.end_offset(), loaded.is_read_committed());
+            Some((loaded.machine.unread_gaps.next_offset(end, is_committed)?, is_committed))
+        });
+        let (from, is_committed) = next?.0?;
+        let from = Some(from.max(partition.local_start()))
+            .filter(|from| *from < partition.local_log().markers_end())?;
+        let (bytes, next_offset) = self.read(partition, from, SCAN_BYTES, is_committed).await.ok()?;
+        let batches =
+            Batches::new(&bytes).collect::<Result<Vec<_>, _>>().ok().filter(|_| next_offset > from)?;
+        let records = batches.iter().map(Batch::header).filter(|header| !header.attributes.is_control());
+        let records = records.map(|header| header.base_offset..header.next_offset());
+        led.change(|loaded| loaded.machine.unread_gaps.add(from..next_offset, is_committed, records))
+            .map(drop)
     }
 
     /// Returns the timestamp of the first record from `start` on.

@@ -146,16 +146,12 @@ impl ModernGroup {
         // After an unclean election, the coordinator may lack earlier changes of the pages.
         let follows =
             |old: &ShareStateValue| old.paged.is_none() || new.sequence <= old.sequence.saturating_add(1);
-        let old = self.share_states.get_mut(&key).filter(|old| owner(old) == owner(new) && follows(old));
-        let old = old.ok_or(ErrorCode::FencedStateEpoch)?;
+        let old = self.share_states.get(&key).filter(|old| owner(old) == owner(new) && follows(old));
         // Any other call is a retry, or only checks the epoch.
-        if new.sequence > old.sequence {
-            old.sequence = new.sequence;
-            if old != new || new.paged.is_some() {
-                call.pages.iter().for_each(|page| self.set_share_page(key, page.slot, &page.ranges));
-                self.set_share_state(key, Some(new.clone()));
-                self.recharge();
-            }
+        if new.sequence > old.ok_or(ErrorCode::FencedStateEpoch)?.sequence {
+            call.pages.iter().for_each(|page| self.set_share_page(key, page.slot, &page.ranges));
+            self.set_share_state(key, Some(new.clone()));
+            self.recharge();
         }
         Ok(())
     }

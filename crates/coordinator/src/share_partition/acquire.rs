@@ -98,17 +98,23 @@ impl SharePartition {
         queued.or(self.stored.next_due(StoredState::Delayed)).filter(|_| self.lock_room() > 0)
     }
 
+    /// Returns the waiting records from `offset` on that are due.
+    pub(super) fn due(&self, offset: i64) -> impl Iterator<Item = StoredRange> {
+        let delayed = self.stored.due_from(offset, StoredState::Delayed, self.wall_ms);
+        let due = delayed.chain(self.stored.due_from(offset, StoredState::Queued, 0));
+        due.filter(move |range| range.last() >= offset)
+            .map(move |range| range.spanning(range.first.max(offset), range.last()))
+    }
+
     /// Makes waiting records available, as far as they are due and the acquisition wants them.
     pub fn activate_due(&mut self, acquisition: &RecordAcquisition) {
+        self.queue_suspended();
         if self.next_due_ms().is_none_or(|due_ms| due_ms > self.wall_ms) {
             return;
         }
         let available: i64 = self.available(0, i64::MAX).iter().map(DeliveryRange::count).sum();
         let mut room = (acquisition.wanted() - available).min(self.lock_room());
-        let due = self
-            .stored
-            .due(StoredState::Delayed, self.wall_ms)
-            .chain(self.stored.due(StoredState::Queued, 0));
+        let due = self.due(self.suspended_below);
         let taken = due.map_while(|range| {
             let count = range.count().min(room);
             room -= count;
@@ -199,6 +205,7 @@ impl SharePartition {
         }
         // The rest of the batch is for a later fetch, and so is everything after it.
         acquisition.is_stopped |= self.end <= last;
+        self.has_acquired |= acquisition.count > before;
         acquisition.count > before
     }
 
@@ -259,7 +266,8 @@ impl SharePartition {
             self.totals.deleted += range.count();
         }
         if self.end < log_start {
-            self.totals.deleted = self.totals.deleted.saturating_add(log_start - self.end);
+            let unread = self.unread_gaps.records_in(self.end..log_start);
+            self.totals.deleted = self.totals.deleted.saturating_add(unread);
             self.end = log_start;
             self.revision += 1;
         }

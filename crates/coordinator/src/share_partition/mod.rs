@@ -6,16 +6,20 @@
 //!
 //! The caller stores a [`SharePartition::next_write`] at the group coordinator before it delivers acquired records or
 //! confirms an acknowledgement. The coordinator rejects the writes of a replaced leader, so no leader can deliver a
-//! record whose acknowledgement another has confirmed.
+//! record whose acknowledgement another has confirmed. A delivery is counted in the stored state once it has failed, so
+//! one that a change of the leader interrupts does not count.
 
 mod acknowledge;
 mod acquire;
 mod pages;
 mod rules;
 mod state;
+mod suspension;
+mod unread_gaps;
 
 pub use acquire::RecordAcquisition;
 pub use rules::{
     AcknowledgeType, DeadLetterCause, DeliveryRange, DeliveryRules, RangeAcknowledgement, RedeliveryBackoff,
 };
 pub use state::{IncompleteCounts, SharePartition};
+pub use unread_gaps::UnreadGaps;

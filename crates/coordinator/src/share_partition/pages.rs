@@ -140,7 +140,19 @@ impl RangePages {
 
     /// Returns the ranges in a state that are due at `until_ms`, from the page with the earliest one on.
     pub(super) fn due(&self, state: StoredState, until_ms: Timestamp) -> impl Iterator<Item = &StoredRange> {
+        self.due_from(0, state, until_ms)
+    }
+
+    /// Like [`Self::due`], but skips the pages before that of `offset`.
+    pub(super) fn due_from(
+        &self,
+        offset: i64,
+        state: StoredState,
+        until_ms: Timestamp,
+    ) -> impl Iterator<Item = &StoredRange> {
+        let first_key = self.pages.range(..=offset).next_back().map_or(0, |(key, _)| *key);
         let keys = self.index.range((state, i64::MIN, 0)..=(state, until_ms, i64::MAX));
+        let keys = keys.filter(move |(.., key)| *key >= first_key);
         let ranges = keys.filter_map(|(.., key)| self.pages.get(key)).flat_map(|page| &page.ranges);
         ranges.filter(move |range| range.state == state && range.due_ms <= until_ms)
     }

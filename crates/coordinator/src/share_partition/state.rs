@@ -10,6 +10,7 @@ use chronik_protocol::messages::share_group_records::{
 
 use super::pages::{RangePages, StoredRange, StoredState};
 use super::rules::{DeliveryRange, DeliveryRules};
+use super::unread_gaps::UnreadGaps;
 
 /// A partition with this many pages reads no new records. Before the data format has pages, each write has all ranges.
 const PAGES_MAX: Capacity = Capacity::new(65_536, 40);
@@ -57,6 +58,8 @@ pub struct SharePartition {
     pub wall_ms: Timestamp,
     /// Whether the coordinator's last response said that it has no memory for more pages.
     pub is_coordinator_full: bool,
+    /// The caller may add to them at any time.
+    pub unread_gaps: UnreadGaps,
     pub(super) totals: ShareTotals,
     pub(super) end: i64,
     pub(super) log_start: i64,
@@ -64,7 +67,10 @@ pub struct SharePartition {
     pub(super) stored: RangePages,
     /// The active ones among them, with their locks.
     pub(super) ranges: BTreeMap<i64, ActiveRange>,
+    pub(super) suspended_below: i64,
     pub(super) revision: u64,
+    /// Whether the next write must be durable even if it changes nothing, because a replaced coordinator would confirm it.
+    pub(super) has_acquired: bool,
     written: ShareStateValue,
 }
 
@@ -75,8 +81,8 @@ impl From<StoredRange> for DeliveryRange {
 }
 
 impl SharePartition {
-    /// Restores an opened state, up to the offset `end`. Its acquired records become available, for at least one more
-    /// delivery. If the pages do not match the state, all records from its start offset on are delivered again.
+    /// Restores an opened state, up to the offset `end`. Its acquired records become available, and their delivery does
+    /// not count. If the pages do not match the state, all records from its start offset on are delivered again.
     pub fn new(rules: DeliveryRules, mut end: i64, state: ShareStateValue, pages: &[SharePage]) -> Self {
         let incomplete = state.paged.as_ref().map_or(0, |paged| paged.incomplete);
         let loaded = RangePages::load(pages, SLOTS_MAX).filter(|loaded| loaded.total() == incomplete);
@@ -100,12 +106,15 @@ impl SharePartition {
             rules,
             wall_ms: 0,
             is_coordinator_full: false,
+            unread_gaps: UnreadGaps::default(),
             totals: state.totals.clone(),
             end,
             log_start: 0,
             stored,
             ranges: BTreeMap::new(),
+            suspended_below: 0,
             revision: 1,
+            has_acquired: false,
             written: state,
         };
         active.into_iter().for_each(|range| partition.activate(range));
@@ -141,7 +150,8 @@ impl SharePartition {
                 dead_letter: if range.state <= StoredState::DeliveryLimit { range.state as i8 } else { 0 },
             }));
         }
-        state.sequence += i64::from(state != self.written || !pages.is_empty());
+        let has_acquired = std::mem::take(&mut self.has_acquired);
+        state.sequence += i64::from(has_acquired || state != self.written || !pages.is_empty());
         self.written = state.clone();
         (state, pages)
     }
@@ -294,7 +304,8 @@ impl SharePartition {
         state: RecordState,
     ) {
         debug_invariant(|| self.overlapping(first, last).next().is_none(), "a record has one delivery state");
-        self.stored.set(StoredRange::new(first, last, deliveries, StoredState::Active));
+        let failed = deliveries - i16::from(state != RecordState::Available);
+        self.stored.set(StoredRange::new(first, last, failed, StoredState::Active));
         let joinable = ActiveRange { last: first - 1, deliveries, response_max, state };
         match self.ranges.range_mut(..first).next_back() {
             Some((_, before)) if *before == joinable => before.last = last,

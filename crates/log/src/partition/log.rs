@@ -204,6 +204,13 @@ impl PartitionLog {
         self.lock().head.producers.infos()
     }
 
+    /// Returns an offset from which on the log has no transaction marker.
+    pub fn markers_end(&self) -> i64 {
+        let state = self.lock();
+        let transactions = &state.head.producers.transactions;
+        transactions.ended().back().map_or(0, |ended| ended.marker + 1).max(transactions.forgotten_to())
+    }
+
     /// Returns the compaction progress: the offset below which each key occurs once, and when the first tombstone there
     /// may be removed, in milliseconds since the Unix epoch. One of them changes whenever cleaning removes records.
     pub fn cleaned(&self) -> (i64, i64) {

@@ -63,6 +63,11 @@ impl LocalLogView<'_> {
         self.0.end_offset_for_epoch(epoch)
     }
 
+    /// Returns an offset from which on the log has no transaction marker.
+    pub fn markers_end(&self) -> i64 {
+        self.0.markers_end()
+    }
+
     /// See [`PartitionLog::estimated_bytes`].
     pub fn estimated_bytes(&self, from: i64, to: i64) -> u64 {
         self.0.estimated_bytes(from, to)

@@ -10,6 +10,7 @@ mod link_delays;
 mod lost_metadata;
 mod node;
 mod operator;
+mod queue_outage;
 mod queue_restore;
 pub mod upgrade;
 
@@ -59,6 +60,7 @@ pub async fn run(world: &'static World, episode: Episode) {
         Episode::LostMetadata => lost_metadata::run(world).await,
         Episode::Restore if chance(25) => backups::follow(world).await,
         Episode::Restore => backups::restore(world).await,
+        Episode::QueueRestore if chance(25) => Box::pin(queue_outage::run(world)).await,
         Episode::QueueRestore => Box::pin(queue_restore::run(world)).await,
         Episode::Ownership => backups::ownership(world).await,
         Episode::Queue => queue::run(world, chance(50).then(|| storm(world, within(6..20)))).await,

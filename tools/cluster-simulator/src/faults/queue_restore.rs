@@ -77,7 +77,7 @@ async fn restore(world: &World, name: &str) -> Option<TopicRestoreResponse> {
 }
 
 /// A deletion is rejected while an open transaction keeps too many offsets from being uploaded.
-async fn delete(world: &'static World, name: &str) {
+pub async fn delete(world: &'static World, name: &str) {
     eventually(60_000, async || {
         let result = delete_topic(&mut SimulatedClient::new(world), name).await;
         world.image().topic(name).map_or(Ok(()), |_| Err(format!("{name} is not deleted: {result:?}")))
@@ -87,13 +87,13 @@ async fn delete(world: &'static World, name: &str) {
 
 /// The offsets of a queue's jobs. One whose acknowledgement has failed is in neither set.
 #[derive(Debug, Default)]
-struct QueueJobs {
-    waiting: BTreeSet<i64>,
+pub struct QueueJobs {
+    pub waiting: BTreeSet<i64>,
     accepted: BTreeSet<i64>,
 }
 
 impl QueueJobs {
-    async fn produce(&mut self, world: &'static World, name: &str) {
+    pub async fn produce(&mut self, world: &'static World, name: &str) {
         let (mut batch, count) = (BatchBuilder::new(BatchOptions::default()), within(10..30) as i64);
         (0..count).for_each(|_| batch.append(wall_ms(), None, Some(b"job"), &[]).or_fail("no batch"));
         let partition_data = vec![PartitionProduceData { index: 0, records: batch.finish().ok() }];

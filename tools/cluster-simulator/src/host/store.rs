@@ -27,6 +27,8 @@ pub struct BucketState {
     pub objects: Objects,
     /// Until then, most requests are slow or fail, before or after they take effect.
     pub failing_until_us: u64,
+    /// Reads of the segments whose keys contain this text fail, after this many milliseconds.
+    pub unreadable: Option<(String, u64)>,
 }
 
 impl Bucket {
@@ -76,6 +78,15 @@ impl ObjectStore for Bucket {
     }
 
     fn get(&self, key: String, range: Option<Range<u64>>) -> BoxFuture<Result<Bytes, StoreError>> {
+        if let Some((text, delay_ms)) = self.state.lock().unreadable.clone()
+            && key.contains(&text)
+            && key.ends_with(".segment")
+        {
+            return Box::pin(async move {
+                sleep_ms(delay_ms).await;
+                Err(StoreError::Failed("simulated outage".to_owned()))
+            });
+        }
         self.request(move |objects| {
             let Some(object) = objects.get(&key) else { return Err(StoreError::NotFound(key)) };
             let range = range.map_or(0..object.len(), |range| range.start as usize..range.end as usize);

@@ -131,8 +131,8 @@ fn acquired_ranges_do_not_overlap_after_a_reload() {
     acquire(&mut partition, "a", 25, true);
     acknowledge(&mut partition, "a", &[(3, 12, Accept), (13, 14, Release), (18, 21, Reject)]).unwrap();
     let mut partition = reloaded(RULES, partition);
-    assert_eq!(acquire(&mut partition, "b", 4, true), [(0, 2, 2), (13, 13, 2)]);
-    assert_eq!(acquire(&mut partition, "c", 9, false), [(14, 17, 2), (22, 24, 2), (25, 29, 1)]);
+    assert_eq!(acquire(&mut partition, "b", 4, true), [(0, 2, 1), (13, 13, 2)]);
+    assert_eq!(acquire(&mut partition, "c", 9, false), [(14, 14, 2), (15, 17, 1), (22, 29, 1)]);
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn delayed_records_take_no_locks_and_are_counted_if_retention_takes_them() {
     partition.admit(199, (0..200).map(|offset| (offset, (offset < 199).then_some(1_000 - offset / 100))));
     assert_eq!(acquire(&mut partition, "a", 500, true), [(199, 199, 1)]);
     let mut partition = reloaded(PAGED, partition);
-    for (wall_ms, expected) in [(998, (199, 199, 2)), (999, (100, 198, 1))] {
+    for (wall_ms, expected) in [(998, (199, 199, 1)), (999, (100, 198, 1))] {
         partition.wall_ms = wall_ms;
         assert_eq!(acquire(&mut partition, "a", 500, true), [expected]);
     }
@@ -198,9 +198,63 @@ fn an_earlier_state_moves_into_pages_and_lost_pages_lose_no_record() {
     let (state, pages) = reloaded(PAGED, partition).next_write();
     assert_eq!(
         acquire(&mut SharePartition::new(PAGED, 9, state.clone(), &pages), "a", 4, true),
-        [(3, 4, 2), (7, 8, 2)]
+        [(3, 4, 1), (7, 8, 1)]
     );
     assert_eq!(acquire(&mut SharePartition::new(PAGED, 9, state, &[]), "a", 4, true), [(3, 6, 1)]);
+}
+
+#[test]
+fn a_delivery_that_a_new_leader_interrupts_does_not_count() {
+    for rules in [RULES, PAGED] {
+        let mut partition = starting_at(rules, 199);
+        acquire(&mut partition, "a", 1, true);
+        partition.release_all("a");
+        assert_eq!(acquire(&mut partition, "a", 1, true), [(199, 199, 2)]);
+        assert_eq!(acquire(&mut reloaded(rules, partition), "b", 1, true), [(199, 199, 2)]);
+    }
+}
+
+#[test]
+fn a_redelivery_is_written_although_the_stored_state_stays_the_same() {
+    let mut partition = starting_at(PAGED, 199);
+    acquire(&mut partition, "a", 1, true);
+    partition.release_all("a");
+    let sequence = partition.next_write().0.sequence;
+    acquire(&mut partition, "a", 1, true);
+    assert_eq!([0; 2].map(|_| partition.next_write().0.sequence), [sequence + 1; 2]);
+}
+
+#[test]
+fn suspended_records_take_no_locks_and_keep_their_delivery_counts() {
+    let mut partition = starting_at(PAGED, 0);
+    acquire(&mut partition, "a", 100, true);
+    acknowledge(&mut partition, "a", &[(1, 99, Release)]).unwrap();
+    partition.suspend_below(90);
+    assert_eq!(acquire(&mut partition, "b", 20, true), [(90, 99, 2), (100, 109, 1)]);
+    partition.release_all("a");
+    assert_eq!(acquire(&mut partition, "b", 79, true), [(110, 188, 1)]);
+    assert_eq!((Vec::from_iter(partition.suspended()), partition.counts().ready), (vec![(0, 89)], 90));
+    acknowledge(&mut partition, "b", &[(90, 188, Accept)]).unwrap();
+    partition.resume_from(85);
+    assert_eq!(acquire(&mut partition, "b", 6, true), [(85, 89, 2), (189, 189, 1)]);
+    partition.resume_from(0);
+    assert_eq!(acquire(&mut partition, "b", 85, true), [(0, 84, 2)]);
+}
+
+#[test]
+fn known_gaps_are_neither_ready_nor_dropped() {
+    let mut partition = starting_at(PAGED, 2);
+    let gaps = &mut partition.unread_gaps;
+    assert_eq!(gaps.next_offset(2, true), Some(2));
+    // The second read is that of a concurrent report.
+    for _ in 0..2 {
+        gaps.add(2..10, true, [0..3, 4..6].into_iter());
+    }
+    gaps.add(10..14, true, std::iter::once(11..14));
+    assert_eq!([2..20, 7..12, 14..3].map(|offsets| gaps.records_in(offsets)), [12, 1, 0]);
+    partition.delete_before(12);
+    assert_eq!(partition.totals().deleted, 4);
+    assert_eq!([true, false].map(|level| partition.unread_gaps.next_offset(12, level)), [Some(14), Some(12)]);
 }
 
 fn beat(group: &mut LoggedGroup, member: &str, epoch: i32) -> (i32, Vec<i32>) {
