@@ -21,6 +21,16 @@ pub fn wait(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// Parses a positive duration into milliseconds. A plain number is ambiguous where Kafka's script takes milliseconds.
+///
+/// # Errors
+/// A message that describes the expected form.
+pub fn period_ms(text: &str) -> Result<i64, &'static str> {
+    let period = units::duration(text).filter(|_| text.trim().parse::<f64>().is_err());
+    let ms = period.and_then(|period| i64::try_from(period.as_millis()).ok());
+    ms.filter(|ms| *ms > 0).ok_or("expected a duration with a unit, such as 500ms, 30s, 12h or 7d")
+}
+
 /// Parses a non-negative integer.
 ///
 /// # Errors

@@ -7,6 +7,7 @@ mod acl;
 mod acl_explain;
 mod apply;
 mod arg_parsers;
+mod client_metrics;
 mod cluster;
 mod cluster_view;
 mod config_changes;
@@ -14,6 +15,7 @@ mod config_effects;
 mod config_listing;
 mod connect;
 mod consume;
+mod delegation_token;
 mod elect;
 mod group;
 mod group_describe;
@@ -80,10 +82,14 @@ pub enum AdminCommand {
     Transaction(transaction::TransactionArgs),
     /// Create, list and delete SCRAM users
     User(user::UserArgs),
+    /// Create, list, renew and expire delegation tokens
+    DelegationToken(delegation_token::DelegationTokenArgs),
     /// Manage access control lists (ACLs)
     Acl(acl::AclArgs),
     /// List, set and delete client quotas
     Quota(quota::QuotaArgs),
+    /// List, set and delete subscriptions to the metrics of clients
+    ClientMetrics(client_metrics::ClientMetricsArgs),
     /// List, register, check and delete schemas
     Schema(schema::SchemaCommandArgs),
     /// Store and select the connection settings of clusters
@@ -119,8 +125,10 @@ impl AdminCommand {
             Self::Group(args) => group::run(&args),
             Self::Transaction(args) => transaction::run(&args),
             Self::User(args) => user::run(&args),
+            Self::DelegationToken(args) => delegation_token::run(&args),
             Self::Acl(args) => acl::run(&args),
             Self::Quota(args) => quota::run(&args),
+            Self::ClientMetrics(args) => client_metrics::run(&args),
             Self::Schema(args) => schema::run(&args),
             Self::Profile(args) => profile::run(&args),
             Self::Login(args) => login::log_in(&args),

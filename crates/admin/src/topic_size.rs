@@ -1,9 +1,9 @@
 //! `chronik topic size`: the disk space that topics use on the brokers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
-use chronik_client::Client;
+use chronik_client::{Client, EARLIEST, EARLIEST_LOCAL};
 use chronik_protocol::messages::metadata::MetadataResponseTopic;
 use chronik_status::bytes;
 use serde::Serialize;
@@ -20,6 +20,8 @@ struct TopicSizeRow {
     all_replicas_bytes: u64,
     /// Replicas that no broker reported. The sizes omit them.
     unknown_replicas: usize,
+    /// Whether some records are only in the object store. The sizes omit them.
+    has_remote_records: bool,
 }
 
 /// The sizes of the replicas of each partition.
@@ -43,11 +45,19 @@ pub async fn run(is_json: bool, client: &Client, topics: &[String]) -> anyhow::R
             rows.push(sum(name, topic, &sizes));
         }
     }
+    let tiered = with_remote_records(client, &metadata.topics).await;
+    rows.iter_mut().for_each(|row| row.has_remote_records = tiered.contains(&row.topic));
     rows.sort_by(|a, b| b.size_bytes.cmp(&a.size_bytes).then_with(|| a.topic.cmp(&b.topic)));
     if is_json {
         output::json(&rows);
     } else {
         output::table(["TOPIC", "PARTITIONS", "SIZE", "ALL-REPLICAS"], rows.iter().map(cells));
+    }
+    if !tiered.is_empty() {
+        output::note(&format!(
+            "these are local sizes; {} further records that are only in the object store, which `chronik storage status` shows",
+            chronik_status::count(tiered.len() as u64, "topic has", "topics have")
+        ));
     }
     let unknown: usize = rows.iter().map(|row| row.unknown_replicas).sum();
     anyhow::ensure!(
@@ -56,6 +66,19 @@ pub async fn run(is_json: bool, client: &Client, topics: &[String]) -> anyhow::R
         chronik_status::count(unknown as u64, "replica", "replicas")
     );
     Ok(rejections.exit_code())
+}
+
+/// Returns the topics with records that are only in the object store, as far as their leaders respond.
+async fn with_remote_records(client: &Client, topics: &[MetadataResponseTopic]) -> BTreeSet<String> {
+    let partitions = Vec::from_iter(topics.iter().flat_map(|topic| {
+        let name = topic.name.as_deref().unwrap_or_default();
+        topic.partitions.iter().map(move |partition| (name.to_owned(), partition.partition_index))
+    }));
+    // In this order, retention between the requests is not mistaken for tiering.
+    let local_starts = client.offsets_at(&partitions, EARLIEST_LOCAL).await.unwrap_or_default();
+    let mut starts = client.offsets_at(&partitions, EARLIEST).await.unwrap_or_default();
+    starts.retain(|key, start| local_starts.get(key) > Some(start));
+    starts.into_keys().map(|(topic, _)| topic).collect()
 }
 
 fn sum(name: &str, topic: &MetadataResponseTopic, sizes: &SizesByPartition<'_>) -> TopicSizeRow {

@@ -1,4 +1,4 @@
-//! Topic, broker and group configs.
+//! Topic, broker and group configs, and client metrics subscriptions.
 
 use chronik_base::NodeId;
 use chronik_protocol::Str;
@@ -15,12 +15,14 @@ use crate::{Client, ClientError, To};
 /// The config resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const SUBSCRIPTION: i8 = 16;
 const GROUP: i8 = 32;
 
 /// The DescribeConfigs sources of dynamic values.
 const SET_FOR_THE_TOPIC: i8 = 1;
 const SET_FOR_THE_BROKER: i8 = 2;
 const SET_FOR_ALL_BROKERS: i8 = 3;
+const SET_FOR_THE_SUBSCRIPTION: i8 = 7;
 const SET_FOR_THE_GROUP: i8 = 8;
 
 /// The operations of IncrementalAlterConfigs.
@@ -38,6 +40,8 @@ pub enum ConfigOwner<'a> {
     AllBrokers,
     /// A group, which need not exist.
     Group(&'a str),
+    /// A client metrics subscription (KIP-714). It exists while it has configs.
+    Subscription(&'a str),
 }
 
 impl ConfigOwner<'_> {
@@ -48,6 +52,7 @@ impl ConfigOwner<'_> {
             Self::Broker(_) => SET_FOR_THE_BROKER,
             Self::AllBrokers => SET_FOR_ALL_BROKERS,
             Self::Group(_) => SET_FOR_THE_GROUP,
+            Self::Subscription(_) => SET_FOR_THE_SUBSCRIPTION,
         };
         config.config_source == source
     }
@@ -58,6 +63,7 @@ impl ConfigOwner<'_> {
             Self::Broker(id) => (BROKER, Str::from(id.to_string())),
             Self::AllBrokers => (BROKER, Str::EMPTY),
             Self::Group(name) => (GROUP, Str::from(name)),
+            Self::Subscription(name) => (SUBSCRIPTION, Str::from(name)),
         }
     }
 
@@ -67,6 +73,7 @@ impl ConfigOwner<'_> {
             Self::Broker(id) => format!("broker {id}"),
             Self::AllBrokers => "all brokers".to_owned(),
             Self::Group(name) => format!("group {name}"),
+            Self::Subscription(name) => format!("subscription {name}"),
         })
     }
 }
@@ -154,6 +161,22 @@ impl Client {
         ClientError::check(response.error_code, None, || "cannot list the group configs".to_owned())?;
         let names = response.config_resources.iter().map(|resource| resource.resource_name.to_string());
         Ok(lists_groups.then(|| names.collect()))
+    }
+
+    /// Lists the client metrics subscriptions.
+    ///
+    /// # Errors
+    /// Fails if the request fails or is denied.
+    pub async fn metrics_subscriptions(&self) -> Result<Vec<String>, ClientError> {
+        // Version 0 has no types, and lists only these.
+        let request = |version| ListConfigResourcesRequest {
+            resource_types: Vec::from_iter((version >= 1).then_some(SUBSCRIPTION)),
+        };
+        let response = self.send_up_to(To::Any, i16::MAX, request).await?;
+        let is_denied = response.error_code == chronik_base::ErrorCode::ClusterAuthorizationFailed.code();
+        let remedy = is_denied.then_some("this needs the DescribeConfigs operation on the cluster");
+        ClientError::check(response.error_code, remedy, || "cannot list the subscriptions".to_owned())?;
+        Ok(response.config_resources.iter().map(|resource| resource.resource_name.to_string()).collect())
     }
 
     /// Sets some configs and resets others to their defaults, or only validates the change.

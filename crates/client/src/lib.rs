@@ -78,8 +78,8 @@ pub use pool::{BrokerDialer, BrokerPool, PoolPolicy, PooledConnection};
 pub use produce::ProduceAck;
 pub use properties_error::PropertiesError;
 pub use read::{
-    EARLIEST, FetchedPartition, LATEST, MAX_TIMESTAMP, PartitionFailure, PartitionFetch, ReadOptions,
-    TopicReader,
+    EARLIEST, EARLIEST_LOCAL, FetchedPartition, LATEST, MAX_TIMESTAMP, PartitionFailure, PartitionFetch,
+    ReadOptions, TopicReader,
 };
 pub use redrive::{DEAD_LETTER_TOPIC, DeadLetter, LetterAction, LetterRange, RedriveStep};
 pub use registry::{

@@ -32,6 +32,9 @@ pub const EARLIEST: Timestamp = -2;
 /// Instead of a timestamp: the record with the largest timestamp (KIP-734).
 pub const MAX_TIMESTAMP: Timestamp = -3;
 
+/// Instead of a timestamp: the first offset on the leader's disk. Earlier ones are only in the object store (KIP-405).
+pub const EARLIEST_LOCAL: Timestamp = -4;
+
 /// The last Fetch version that identifies topics by name.
 const BY_NAME: i16 = 12;
 

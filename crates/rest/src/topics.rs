@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_client::protocol::messages::metadata::MetadataResponseTopic;
-use chronik_client::{ClientError, EARLIEST, LATEST, NewTopic, TopicPartition};
+use chronik_client::{ClientError, EARLIEST, EARLIEST_LOCAL, LATEST, NewTopic, TopicPartition};
 use chronik_http::axum::http::{Method, StatusCode};
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Json, Operation, Path, Query, Requester, Routes};
@@ -72,6 +72,9 @@ struct TopicResource {
     settings: BTreeMap<String, Option<String>>,
     /// The partitions, ordered by index.
     partition_details: Vec<PartitionResource>,
+    /// Set if `bytes` omits records that are only in the object store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    note: Option<&'static str>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -84,6 +87,8 @@ struct PartitionResource {
     in_sync: Vec<i32>,
     /// The log start offset.
     start_offset: Option<i64>,
+    /// The first offset on the leader's disk. Earlier records are only in the object store.
+    local_start_offset: Option<i64>,
     /// The offset after the last committed record.
     end_offset: Option<i64>,
     /// The local size of the largest replica, if the caller is authorized to see it.
@@ -171,7 +176,7 @@ async fn create(
         let count = |number: Option<i32>| usize::try_from(number.unwrap_or_default()).unwrap_or_default();
         let (partitions, replicas) = (count(partitions), count(replicas.map(i32::from)));
         let topic = TopicListEntry { name, id: String::new(), internal: false, partitions, replicas };
-        return Ok(Json(TopicResource { topic, settings, partition_details: Vec::new() }));
+        return Ok(Json(TopicResource { topic, settings, partition_details: Vec::new(), note: None }));
     }
     details(&client, &name).await.map(Json)
 }
@@ -218,6 +223,8 @@ async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicRes
     ClientError::check(found.error_code, None, || format!("topic {name}")).map_err(refusal)?;
     let keys: Vec<TopicPartition> =
         found.partitions.iter().map(|partition| (name.to_owned(), partition.partition_index)).collect();
+    // In this order, retention between the requests is not mistaken for tiering.
+    let local_starts = client.offsets_at(&keys, EARLIEST_LOCAL).await.map_err(refusal)?;
     let starts = client.offsets_at(&keys, EARLIEST).await.map_err(refusal)?;
     let ends = client.offsets_at(&keys, LATEST).await.map_err(refusal)?;
     let sizes = client.replica_sizes(Some(&[name])).await.unwrap_or_default();
@@ -234,6 +241,10 @@ async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicRes
             replicas: partition.replica_nodes.clone(),
             in_sync: partition.isr_nodes.clone(),
             start_offset: starts.get(key).copied(),
+            local_start_offset: local_starts
+                .get(key)
+                .zip(starts.get(key))
+                .map(|(local, start)| *local.max(start)),
             end_offset: ends.get(key).copied(),
             bytes: sizes.get(key).and_then(|nodes| nodes.values().max().copied()),
         }
@@ -241,7 +252,10 @@ async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicRes
     let mut partition_details: Vec<PartitionResource> =
         found.partitions.iter().zip(&keys).map(partition).collect();
     partition_details.sort_by_key(|partition| partition.partition);
-    Ok(TopicResource { topic: TopicListEntry::from(&found), settings, partition_details })
+    let note = partition_details.iter().any(|one| one.local_start_offset > one.start_offset).then_some(
+        "bytes is the local size, without the records that are only in the object store; GET /v1/storage/status has both",
+    );
+    Ok(TopicResource { topic: TopicListEntry::from(&found), settings, partition_details, note })
 }
 
 impl From<&MetadataResponseTopic> for TopicListEntry {

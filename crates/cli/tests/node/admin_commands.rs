@@ -86,6 +86,38 @@ fn a_node_overrides_the_config_of_the_cluster() {
 }
 
 #[test]
+fn client_metrics_subscriptions_are_set_replaced_and_deleted() {
+    let node = Node::start(&["--ephemeral"]);
+    ok(
+        &node,
+        "client-metrics set a --metrics x.,y. --interval 30s --match client_id=shop-.* --match client_software_name=go",
+    );
+    let patterns = ["client_id=shop-.*", "client_software_name=go"];
+    assert_eq!(
+        json_of(&node, "client-metrics list"),
+        json!([{"name": "a", "metrics": ["x.", "y."], "interval_ms": 30_000, "match": patterns}])
+    );
+    for (words, code, message) in [
+        ("set a --metrics * --interval 30000", 2, "with a unit"),
+        ("set a --metrics * --interval 2h", 1, "interval.ms"),
+        ("set a --metrics x.*", 2, "no wildcard"),
+        ("set a --metrics * --match client_id=a{1,2}", 2, "comma"),
+        ("set a --metrics * --match host=a", 1, "INVALID_CONFIG"),
+        ("delete b", 1, "subscription b does not exist"),
+    ] {
+        expect(&node, &format!("client-metrics {words}"), code, message);
+    }
+    ok(&node, "client-metrics set a --metrics *");
+    assert_eq!(
+        json_of(&node, "client-metrics list"),
+        json!([{"name": "a", "metrics": ["*"], "interval_ms": 300_000, "match": []}])
+    );
+    ok(&node, "client-metrics delete a");
+    assert_eq!(json_of(&node, "client-metrics list"), json!([]));
+    expect(&node, "delegation-token list", 1, "authenticate as a user");
+}
+
+#[test]
 fn quotas_are_set_listed_and_deleted() {
     let node = Node::start(&["--ephemeral"]);
     let set = ok(&node, "quota set --for-user alice producer_byte_rate=1MiB/s request_percentage=12.5%");

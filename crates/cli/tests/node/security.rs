@@ -68,6 +68,39 @@ pub fn make_certificates(folder: &Path) {
 }
 
 #[test]
+fn a_delegation_token_authenticates_until_it_is_expired() {
+    let key = tempfile::NamedTempFile::new().unwrap();
+    fs::write(key.path(), "a cluster secret of more than thirty-two characters").unwrap();
+    let secured = Secured::start(&["--cluster-secret-file", key.path().to_str().unwrap()]);
+    secured.create_alice();
+    let token_as = |user, words: &str| {
+        secured.run_as(user, &Vec::from_iter(format!("delegation-token {words}").split(' ')))
+    };
+    let listed =
+        |words| serde_json::from_slice::<serde_json::Value>(&token_as("alice", words).stdout).unwrap();
+    let created = token_as("admin", "create --owner User:alice --max-lifetime 30d");
+    assert!(stderr(&created).contains("delegation.token.max.lifetime.ms"), "{created:?}");
+    let (properties, ca) = (secured.file("token.properties"), secured.file("certs/ca.pem"));
+    let jaas = stdout(&created).lines().last().unwrap().to_owned();
+    fs::write(&properties, format!("security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n{jaas}\n"))
+        .unwrap();
+    let who = ["--ca", ca.to_str().unwrap(), "--command-config", properties.to_str().unwrap()];
+    let create_topic = |name| secured.node.admin(&[&["topic", "create", name], &who[..]].concat());
+    assert!(create_topic("orders").status.success() && !create_topic("other").status.success());
+
+    let token = listed("list --json")[0].clone();
+    assert!(token["owner"] == "User:alice" && token.get("hmac").is_none(), "{token}");
+    assert!(jaas.contains(listed("list --json --show-hmac")[0]["hmac"].as_str().unwrap()));
+    assert!(stderr(&token_as("alice", "create --owner bob")).contains("CreateTokens"));
+    let id = token["id"].as_str().unwrap();
+    assert!(token_as("alice", &format!("renew {id} --period 1h")).status.success());
+    assert!(listed("list --json")[0]["expiry_timestamp_ms"].as_i64() < token["expiry_timestamp_ms"].as_i64());
+    assert!(token_as("alice", &format!("expire {id}")).status.success());
+    assert!(!create_topic("orders-2").status.success());
+    assert!(stderr(&token_as("alice", &format!("renew {id}"))).contains("no token has this id"));
+}
+
+#[test]
 fn the_line_for_a_client_has_a_name_of_the_certificate() {
     let folder = tempfile::tempdir().unwrap();
     let certificates = folder.path().join("certs");

@@ -11,9 +11,11 @@ use chronik_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic
 use chronik_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use chronik_records::{BatchBuilder, BatchOptions};
 use rustix::fs::{CWD, Mode, mkfifoat};
+use serde_json::json;
 use tempfile::TempDir;
 
 use super::EARLIEST_LOCAL;
+use crate::admin_commands::{column, expect};
 use crate::common::Node;
 use crate::fleet::wait_until;
 use crate::log_dirs::{ok, with_client};
@@ -93,6 +95,19 @@ fn a_share_group_starts_by_time_in_many_remote_partitions_although_the_cache_han
         left == 0
     });
     assert_serves_and_stops(node);
+}
+
+#[test]
+fn local_sizes_say_that_they_omit_remote_records() {
+    let folder = TempDir::new().unwrap();
+    let node = start(folder.path());
+    ok(&node, "topic create local");
+    expect(&node, "topic size", 0, "1 topic has further records that are only in the object store");
+    assert_eq!(column(&node, "topic size events local", "has_remote_records"), json!([true, false]));
+    let [tiered, local] =
+        ["events", "local"].map(|topic| node.send("GET", &format!("/v1/topics/{topic}"), "", "").json());
+    assert_eq!(tiered["partition_details"][0]["local_start_offset"], 1);
+    assert!(tiered["note"].is_string() && local["note"].is_null(), "{local}");
 }
 
 #[test]
