@@ -655,6 +655,9 @@ node_settings! {
     /// The maximum number of per-partition (or per-partition and follower) series for each metric. Beyond it, the
     /// series with the largest lag are kept. 0 omits them all; their totals are still exported.
     metrics_partitions_max: usize = "metrics.partitions.max", ValueType::int_from(0), None, Some("2000"), Running, Observability;
+    /// The maximum number of topics with traffic metrics. Beyond it, the topics with the most bytes since the node
+    /// started are kept. 0 omits them all; the node's totals are still exported.
+    metrics_topics_max: usize = "metrics.topics.max", ValueType::int_from(0), None, Some("1000"), Running, Observability;
     /// The maximum number of series per consumer group and partition for each metric, like `metrics.partitions.max`.
     metrics_groups_max: usize = "metrics.groups.max", ValueType::int_from(0), None, Some("2000"), Running, Observability;
     /// The maximum number of series of client metrics (KIP-714) that the node exports. Further ones are dropped.

@@ -117,6 +117,19 @@ families! {
 }
 
 families! {
+    TOPIC_SECTION, "Traffic by topic",
+    "Each node counts the requests that it serves, so sum over the nodes. Replication to followers is not counted. \
+     At most `metrics.topics.max` series per metric (0: none). A topic's series end when it is deleted.";
+    TOPIC_APPENDED_BYTES = counter "chronik_topic_appended_bytes" ["topic"], "Bytes of record batches appended as leader: by producers, a cluster link, or the node itself";
+    TOPIC_APPENDED_RECORDS = counter "chronik_topic_appended_records" ["topic"], "Records in those batches";
+    TOPIC_FETCHED_BYTES = counter "chronik_topic_fetched_bytes" ["topic"], "Bytes of record batches fetched by consumers, including share groups and HTTP clients";
+    TOPIC_FETCHED_RECORDS = counter "chronik_topic_fetched_records" ["topic"], "Records fetched, counted by offsets, which include transaction markers and compacted records";
+    TOPIC_PRODUCE_ERRORS = counter "chronik_topic_produce_errors" ["topic"], "Partitions for which a Produce request failed, including retriable errors";
+    TOPIC_FETCH_ERRORS = counter "chronik_topic_fetch_errors" ["topic"], "Partitions for which a Fetch or ShareFetch request failed, including retriable errors";
+    TOPIC_OMITTED = gauge "chronik_topic_omitted" [], "Topics that were omitted because of metrics.topics.max";
+}
+
+families! {
     SERIES_SECTION, "By partition",
     "At most `metrics.partitions.max` series per metric (0: none); `chronik_partition_omitted` counts \
      the omitted partitions.";
@@ -237,6 +250,7 @@ pub const METRIC_SECTIONS: &[Section] = &[
     LOG_SECTION,
     REMOTE_SECTION,
     PARTITION_SECTION,
+    TOPIC_SECTION,
     SERIES_SECTION,
     FOLLOWER_SECTION,
     GROUP_SECTION,

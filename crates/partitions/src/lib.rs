@@ -42,6 +42,7 @@ mod storage;
 mod subscriptions;
 mod throttle;
 mod topics;
+mod traffic;
 mod wire;
 
 pub use chronik_log::TransactionMarker;
@@ -76,4 +77,5 @@ pub use recovery::lost::check_log_exists;
 pub use replicas::Replicas;
 pub use storage::Storage;
 pub use topics::{Topic, TopicRegistry};
+pub use traffic::{TopicTraffic, TrafficCounters, TrafficCounts};
 pub use wire::{FIRST_REPLICATION_KIND, carries_records};

@@ -145,7 +145,7 @@ impl World {
         let (log, _) = opened.unwrap();
         let settings = settings(1);
         let own = log.create_partition(KEY, settings.log_options.clone()).unwrap();
-        let partition = Partition::new(Str::from("t"), 0, own, settings);
+        let partition = Partition::new(Str::from("t"), 0, own, settings, Arc::default());
         let mut image = chronik_meta::Image::default();
         image.apply(&chronik_meta::Command::CreateTopic {
             name: "t".to_owned(),

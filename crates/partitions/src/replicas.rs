@@ -441,6 +441,7 @@ impl Replicas {
         self.context.counters.appended_batches.inc();
         self.context.counters.appended_records.inc_by(records as u64);
         self.context.counters.appended_bytes.inc_by(bytes as u64);
+        partition.traffic.add_in(bytes as u64, records as u64);
         if acks != Acks::None {
             self.timeouts.add(partition);
         }

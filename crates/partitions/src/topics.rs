@@ -11,6 +11,7 @@ use chronik_protocol::Str;
 use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 
 use crate::partition::state::Partition;
+use crate::traffic::TopicTraffic;
 
 /// One topic of the cluster. The struct is replaced when replicas are added to or removed from this node, but the
 /// partitions are retained.
@@ -19,6 +20,8 @@ pub struct Topic {
     pub name: Str,
     /// The topic's id.
     pub id: TopicId,
+    /// Its traffic on this node.
+    pub traffic: TopicTraffic,
     /// By index, with `None` for partitions without a local replica.
     partitions: Vec<Option<Arc<Partition>>>,
     /// Whether schema validation is enabled.
@@ -26,9 +29,14 @@ pub struct Topic {
 }
 
 impl Topic {
-    pub(crate) fn new(name: Str, id: TopicId, partitions: Vec<Option<Arc<Partition>>>) -> Self {
+    pub(crate) fn new(
+        name: Str,
+        id: TopicId,
+        partitions: Vec<Option<Arc<Partition>>>,
+        traffic: TopicTraffic,
+    ) -> Self {
         let rule = partitions.iter().flatten().next().and_then(|partition| partition.settings().schema_rule);
-        Self { name, id, partitions, wants_schemas: rule.is_some().into() }
+        Self { name, id, traffic, partitions, wants_schemas: rule.is_some().into() }
     }
 
     /// Returns whether the topic has a partition with this index on any node.

@@ -47,7 +47,7 @@ use tokio::time::Instant;
 
 use self::batches::BatchAppender;
 use self::leaders::BY_ID_FROM;
-use self::response::PendingResponse;
+use self::response::{PendingResponse, count_errors};
 use self::results::rejected;
 use super::transaction_requests::may_write;
 use crate::call::{Call, Responder};
@@ -57,12 +57,12 @@ use crate::schemas::{SchemaReferences, SchemaRejections, SchemaValidation};
 
 pub(crate) fn handle(call: &Call<'_>, request: ProduceRequest, connection: &Arc<KafkaConnection>) -> Outcome {
     let Some(acks) = Acks::from_wire(request.acks) else {
-        return call.ready(&reject_all(request, ErrorCode::InvalidRequiredAcks));
+        return reject_all(call, request, connection, ErrorCode::InvalidRequiredAcks);
     };
     if let Some(id) = &request.transactional_id
         && let Err(error) = may_write(call.requester, id)
     {
-        return call.ready(&reject_all(request, error));
+        return reject_all(call, request, connection, error);
     }
     let parts = &connection.parts;
     let find = |topic| find_topic(call.requester, &parts.replicas, topic, call.version);
@@ -194,7 +194,13 @@ fn find_topic(
     if found.is_internal() { Err(ErrorCode::InvalidTopicException) } else { Ok(found) }
 }
 
-fn reject_all(request: ProduceRequest, error: ErrorCode) -> ProduceResponse {
+#[cold]
+fn reject_all(
+    call: &Call<'_>,
+    request: ProduceRequest,
+    connection: &KafkaConnection,
+    error: ErrorCode,
+) -> Outcome {
     let topics = request.topic_data.into_iter().map(|topic| TopicProduceResponse {
         name: topic.name,
         topic_id: topic.topic_id,
@@ -204,5 +210,7 @@ fn reject_all(request: ProduceRequest, error: ErrorCode) -> ProduceResponse {
             .map(|data| rejected(data.index, error, None))
             .collect(),
     });
-    ProduceResponse { responses: topics.collect(), ..ProduceResponse::default() }
+    let response = ProduceResponse { responses: topics.collect(), ..ProduceResponse::default() };
+    count_errors(connection, &response, call.version);
+    call.ready(&response)
 }

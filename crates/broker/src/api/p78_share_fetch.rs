@@ -118,6 +118,7 @@ pub(crate) fn handle(
     );
     let (responder, cluster, connection) =
         (call.responder, cluster.clone(), call.requester.connection().clone());
+    let replicas = shares.groups.replicas.clone();
     Outcome::Pending(Box::pin(async move {
         for (key, outcome) in fetch.run().await {
             let result = results.entry(key).or_insert_with(|| blank(key));
@@ -138,6 +139,11 @@ pub(crate) fn handle(
         for (key, outcome) in confirm(acknowledged).await {
             if let (Some(result), Err(error)) = (results.get_mut(&key), outcome) {
                 (result.acknowledge_error_code, result.acknowledge_error_message) = wire_error(error);
+            }
+        }
+        for (key, _) in results.iter().filter(|(_, result)| result.error_code != 0) {
+            if let Some(topic) = replicas.topics().by_id(key.topic_id) {
+                topic.traffic.of(key.partition).add_fetch_error();
             }
         }
         let moved = results.iter().filter(|(_, one)| {

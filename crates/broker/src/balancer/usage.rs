@@ -49,7 +49,7 @@ struct Meter {
 }
 
 impl Meter {
-    /// Appended bytes are estimated from the offsets, so that the produce path counts nothing per partition.
+    /// Appended bytes are estimated from the offsets, which a follower has too.
     fn add(&mut self, now: Sample, record_bytes: f64, interval_ms: u64) {
         let last = std::mem::replace(&mut self.last, now);
         let elapsed_ms = now.at_ms.saturating_sub(last.at_ms) as f64;

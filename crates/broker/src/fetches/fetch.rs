@@ -97,6 +97,8 @@ struct PartitionRead {
     data: PartitionData,
     /// The size of the records.
     bytes: usize,
+    /// The number of offsets that they cover, from the requested one.
+    records: u64,
     /// Whether more records are available than fit in this response, so that waiting is pointless.
     more: bool,
     /// Whether the result depends on a pending leadership check: see [`Fetch::confirm_leadership`].
@@ -108,7 +110,7 @@ struct PartitionRead {
 impl From<PartitionData> for PartitionRead {
     /// Creates a result without records.
     fn from(data: PartitionData) -> Self {
-        Self { data, bytes: 0, more: false, is_open: false, is_drained: false }
+        Self { data, bytes: 0, records: 0, more: false, is_open: false, is_drained: false }
     }
 }
 
@@ -117,6 +119,7 @@ struct FetchedPartition {
     reference: PartitionRef,
     data: PartitionData,
     bytes: usize,
+    records: u64,
     unchanged: bool,
     is_drained: bool,
     /// `None` if the partition was not found, or access was denied.
@@ -267,7 +270,8 @@ impl Fetch {
             } else {
                 self.find_and_read(known, &mut last, bytes, &mut cold)
             };
-            let (data, size, is_drained) = (found.data, found.bytes, found.is_drained);
+            let (data, size, records, is_drained) =
+                (found.data, found.bytes, found.records, found.is_drained);
             bytes += size;
             more |= found.more;
             is_open |= found.is_open;
@@ -281,7 +285,15 @@ impl Fetch {
                 && !elsewhere
                 && known.sent == Some(now);
             let reference = known.partition.clone();
-            parts.push(FetchedPartition { reference, data, bytes: size, unchanged, is_drained, source });
+            parts.push(FetchedPartition {
+                reference,
+                data,
+                bytes: size,
+                records,
+                unchanged,
+                is_drained,
+                source,
+            });
         }
         let is_short =
             phase == FetchPhase::Waiting && (!more || cold.count > 0) && bytes < self.limits.min_bytes;
@@ -304,16 +316,37 @@ impl Fetch {
             // A consumer that polls instead of waiting will then find these records on its next fetch.
             self.request_flush_of(&parts);
         }
+        self.count(&parts, bytes);
+        Some(self.respond(parts))
+    }
+
+    /// Counts the traffic of a response that has `bytes` of records.
+    fn count(&self, parts: &[FetchedPartition], bytes: usize) {
         self.shared.replicas.counters().fetched_bytes.inc_by(bytes as u64);
-        if self.shared.replicas.balancing().counts_fetches() {
-            // For the balancer.
-            for part in parts.iter().filter(|part| part.bytes > 0) {
-                if let Some(partition) = part.partition() {
+        let is_balanced = self.shared.replicas.balancing().counts_fetches();
+        for part in parts {
+            if part.data.error_code != 0 {
+                self.count_error(&part.reference);
+            } else if part.bytes > 0
+                && let Some(partition) = part.partition()
+            {
+                partition.traffic.add_out(part.bytes as u64, part.records);
+                if is_balanced {
                     partition.fetched_bytes.fetch_add(part.bytes as u64, Ordering::Relaxed);
                 }
             }
         }
-        Some(self.respond(parts))
+    }
+
+    #[cold]
+    fn count_error(&self, reference: &PartitionRef) {
+        let topic = match &reference.topic {
+            TopicRef::Name(name) => self.shared.replicas.topics().by_name(name),
+            TopicRef::Id(id) => self.shared.replicas.topics().by_id(*id),
+        };
+        if let Some(topic) = topic {
+            topic.traffic.of(reference.partition).add_fetch_error();
+        }
     }
 
     /// Makes a caught-up consumer refresh its metadata while this node is isolated from the quorum. Otherwise it would
@@ -573,7 +606,8 @@ impl Fetch {
                 } else if !aborted.is_empty() {
                     data.aborted_transactions = Some(aborted.into_iter().map(named).collect());
                 }
-                PartitionRead { data, bytes, more, is_open: false, is_drained: false }
+                let records = plan.next_offset.abs_diff(params.fetch_offset);
+                PartitionRead { data, bytes, records, more, is_open: false, is_drained: false }
             }
             Err(error) => {
                 if let ReadError::Log(error) = &error

@@ -17,6 +17,7 @@ use chronik_status::FollowerLag;
 
 use super::StatusReporter;
 use super::cluster::followers;
+use super::topic_metrics::write_topics;
 
 impl StatusReporter {
     /// Writes the cluster metrics.
@@ -42,6 +43,7 @@ impl StatusReporter {
             ([reason.name()], of_reason.map(|logs| logs.entries).sum::<u64>() as f64)
         });
         page.lines(&families::LOG_QUARANTINED, entries);
+        write_topics(&topics, self.settings.now().config.metrics_topics_max, page);
         write_series(&led, &image, most, page);
         write_followers(self, &led, most, page);
         write_peers(self, page);

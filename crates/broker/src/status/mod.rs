@@ -4,6 +4,7 @@ mod cluster;
 mod metrics;
 mod rolling;
 mod throttle;
+mod topic_metrics;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

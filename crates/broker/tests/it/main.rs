@@ -27,6 +27,7 @@ mod repeats;
 mod stored_limits;
 #[path = "../../../coordinator/tests/it/time_budget.rs"]
 mod time_budget;
+mod traffic;
 mod transactions;
 mod versions;
 mod waits;

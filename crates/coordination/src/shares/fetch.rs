@@ -83,6 +83,14 @@ pub struct ShareDelivery {
     pub acquired: Vec<DeliveryRange>,
 }
 
+impl ShareDelivery {
+    /// Returns the bytes of the batches, and the number of acquired records.
+    pub fn size(&self) -> (u64, u64) {
+        let records = self.acquired.iter().map(|range| range.last.abs_diff(range.first) + 1);
+        (self.records.iter().map(|chunk| chunk.len() as u64).sum(), records.sum())
+    }
+}
+
 impl ShareFetch {
     /// Starts a fetch of these partitions, each with whether it is new in the session. Earlier ones are read first.
     pub fn new(
@@ -309,10 +317,12 @@ impl ShareFetch {
             {
                 loaded.machine.note_response(&delivery.acquired, self.acquisition.count);
             }
-            let records = delivery.acquired.iter().map(|range| range.last.abs_diff(range.first) + 1);
-            self.shares.counters.acquired.inc_by(records.sum());
-            let bytes = delivery.records.iter().map(|chunk| chunk.len() as u64);
-            self.shares.groups.replicas.counters().fetched_bytes.inc_by(bytes.sum());
+            let (bytes, records) = delivery.size();
+            self.shares.counters.acquired.inc_by(records);
+            self.shares.groups.replicas.counters().fetched_bytes.inc_by(bytes);
+            if let Ok(led) = &one.led {
+                led.partition.traffic.add_out(bytes, records);
+            }
             outcomes.push((key, Ok(delivery)));
         }
         outcomes

@@ -198,6 +198,7 @@ impl Hosting {
         let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         let mut partitions: Vec<Option<Arc<Partition>>> =
             (0..count).map(|index| known.as_ref().and_then(|known| known.hosted(index)).cloned()).collect();
+        let mut traffic = known.map(|known| known.traffic.clone()).unwrap_or_default();
         let (mut roles, mut left, mut missing) = (Vec::new(), Vec::new(), Vec::new());
         let mut opened = Vec::new();
         let (mut shared, cordoned) = (None, self.context.cordoned_dirs(image));
@@ -250,14 +251,14 @@ impl Hosting {
             }
             log.check_files();
             self.lost.restore_high_watermark(&log);
-            let partition = Partition::new(name.clone(), index, log, settings);
+            let partition = Partition::new(name.clone(), index, log, settings, traffic.host(index));
             partition.set_remote(image.remote_log(topic.id, index));
             if let Some(place) = usize::try_from(index).ok().and_then(|index| partitions.get_mut(index)) {
                 *place = Some(partition.clone());
             }
             roles.push((partition, state));
         }
-        self.context.topics.put(Topic::new(name, topic.id, partitions));
+        self.context.topics.put(Topic::new(name, topic.id, partitions, traffic));
         let context = self.roles.role_context(image);
         let mut wakers = Wakers::default();
         for (partition, state) in roles {

@@ -41,6 +41,7 @@ impl MirrorWriter {
         counters.appended_batches.inc_by(batches.batches.len() as u64);
         counters.appended_records.inc_by(records);
         counters.appended_bytes.inc_by(batches.bytes() as u64);
+        partition.traffic.add_in(batches.bytes() as u64, records);
         Ok(())
     }
 

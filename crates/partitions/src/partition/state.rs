@@ -20,6 +20,7 @@ use super::follower_feed::{AttachedFeed, FollowerFeed};
 use super::role::{LogSwitch, ReplicaRole, RoleState};
 use crate::delayed::fetch::Watchers;
 use crate::delayed::wakers::Wakers;
+use crate::traffic::TrafficCounters;
 
 /// How long an append waits for the rest of the copy. The switch is then abandoned, and attempted again later.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
@@ -36,6 +37,8 @@ pub struct Partition {
     pub watchers: Watchers,
     /// Bytes that consumers have fetched from this replica while the balancer was enabled.
     pub fetched_bytes: AtomicU64,
+    /// What has been appended here as leader, and fetched. The topic shares it.
+    pub traffic: Arc<TrafficCounters>,
     settings: RwLock<Arc<TopicSettings>>,
     /// See [`Partition::remote`]. The flag spares other partitions the lock.
     pub(crate) remote: Mutex<Option<Box<chronik_meta::RemoteLog>>>,
@@ -82,6 +85,7 @@ impl Partition {
         index: i32,
         log: Arc<PartitionLog>,
         settings: Arc<TopicSettings>,
+        traffic: Arc<TrafficCounters>,
     ) -> Arc<Self> {
         let role = RoleState { unconfirmed_end: Some(log.log_end_offset()), ..RoleState::default() };
         let partition = Arc::new(Self {
@@ -90,6 +94,7 @@ impl Partition {
             log: CurrentLog::new(log),
             watchers: Watchers::default(),
             fetched_bytes: AtomicU64::new(0),
+            traffic,
             settings: RwLock::new(settings),
             remote: Mutex::default(),
             has_remote: AtomicBool::new(false),

@@ -1,10 +1,12 @@
 //! Redirects a producer to the current leaders of the partitions that failed here.
 
+use std::sync::Arc;
+
 use chronik_base::ErrorCode;
-use chronik_partitions::Replicas;
+use chronik_partitions::{Replicas, Topic};
 use chronik_protocol::Str;
 use chronik_protocol::messages::produce::{
-    LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceResponse,
+    LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceResponse, TopicProduceResponse,
 };
 use chronik_security::access::ConnectionContext;
 
@@ -24,6 +26,18 @@ pub(super) fn redirect(connection: &KafkaConnection, response: &mut ProduceRespo
     name_leaders(&parts.cluster, &connection.context, response, version);
 }
 
+/// Looks up the topic of a part of the response.
+pub(super) fn topic_of(
+    replicas: &Replicas,
+    topic: &TopicProduceResponse,
+    version: i16,
+) -> Option<Arc<Topic>> {
+    match version >= BY_ID_FROM {
+        true => replicas.topics().by_id(topic.topic_id),
+        false => replicas.topics().by_name(&topic.name),
+    }
+}
+
 /// Clients do not refresh their metadata on `NOT_ENOUGH_REPLICAS`, so only a leader that is sure of its leadership may
 /// respond with it. Followers become unreachable up to a session timeout before this node counts as isolated.
 fn disclaim_leadership(cluster: &Cluster, replicas: &Replicas, response: &mut ProduceResponse, version: i16) {
@@ -35,10 +49,7 @@ fn disclaim_leadership(cluster: &Cluster, replicas: &Replicas, response: &mut Pr
     }
     let (is_isolated, now_ms) = (cluster.is_isolated(), cluster.now_ms());
     for topic in &mut response.responses {
-        let known = match version >= BY_ID_FROM {
-            true => replicas.topics().by_id(topic.topic_id),
-            false => replicas.topics().by_name(&topic.name),
-        };
+        let known = topic_of(replicas, topic, version);
         for failed in topic.partition_responses.iter_mut().filter(|one| is_shortage(one.error_code)) {
             let hosted = known.as_ref().and_then(|topic| topic.hosted(failed.index));
             if is_isolated || hosted.is_none_or(|partition| partition.may_be_deposed(now_ms)) {

@@ -11,7 +11,7 @@ use chronik_protocol::messages::produce::{PartitionProduceResponse, ProduceRespo
 use chronik_security::access::CloseReason;
 use tokio::time::Instant;
 
-use super::leaders::redirect;
+use super::leaders::{redirect, topic_of};
 use super::results::{append_result, forward_result, rejected};
 use crate::call::Responder;
 use crate::connection::KafkaConnection;
@@ -44,7 +44,7 @@ impl PendingResponse {
     pub(super) fn send(mut self, connection: &Arc<KafkaConnection>) -> Outcome {
         let is_forwarded = !self.late.forwarded.is_empty();
         if self.acks == Acks::None && !is_forwarded {
-            return self.failure().map_or(Outcome::NoResponse, Outcome::Close);
+            return self.failure(connection).map_or(Outcome::NoResponse, Outcome::Close);
         }
         if self.wait.finish_submitting() && !is_forwarded {
             return Outcome::Ready(self.complete(connection));
@@ -100,7 +100,7 @@ impl PendingResponse {
     /// Fills in the results of the completed wait, and encodes the response.
     fn complete(&mut self, connection: &KafkaConnection) -> Response {
         if self.acks == Acks::None {
-            return Response { close: self.failure().is_some(), ..Response::default() };
+            return Response { close: self.failure(connection).is_some(), ..Response::default() };
         }
         let version = self.responder.version;
         let mut transactional = self.late.transactional.iter().peekable();
@@ -120,16 +120,31 @@ impl PendingResponse {
             has_failed |= partition.error_code != 0;
         }
         if has_failed {
+            count_errors(connection, &self.body, version);
             redirect(connection, &mut self.body, version);
         }
         self.responder.frame(&self.body)
     }
 
     /// With `acks=0`, closing the connection is the only way to signal an error.
-    fn failure(&mut self) -> Option<CloseReason> {
+    fn failure(&mut self, connection: &KafkaConnection) -> Option<CloseReason> {
         let failed = partitions(&mut self.body).find(|partition| partition.error_code != 0)?;
         let error = ErrorCode::from_code(failed.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        count_errors(connection, &self.body, self.responder.version);
         Some(CloseReason { kind: "acks=0 produce failed", detail: format!("{error:?}") })
+    }
+}
+
+/// Counts the partitions that have failed.
+#[cold]
+pub(super) fn count_errors(connection: &KafkaConnection, response: &ProduceResponse, version: i16) {
+    for topic in &response.responses {
+        let known = topic_of(&connection.parts.replicas, topic, version);
+        for failed in topic.partition_responses.iter().filter(|partition| partition.error_code != 0) {
+            if let Some(known) = &known {
+                known.traffic.of(failed.index).add_produce_error();
+            }
+        }
     }
 }
 
