@@ -113,7 +113,9 @@ fn user(text: &str) -> Result<String, &'static str> {
 /// The responses of these APIs have no message.
 fn check(code: i16, what: &str) -> Result<(), ClientError> {
     let cause = ErrorCode::from_code(code).and_then(|error| match error {
-        ErrorCode::DelegationTokenAuthDisabled => Some("the brokers need delegation.token.secret.key or cluster.secret.file"),
+        ErrorCode::DelegationTokenAuthDisabled => {
+            Some("the brokers need delegation.token.secret.key or cluster.secret.file")
+        }
         ErrorCode::DelegationTokenRequestNotAllowed => {
             Some("authenticate as a user, for example with --user; a token cannot manage tokens")
         }

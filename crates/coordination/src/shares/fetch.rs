@@ -157,7 +157,18 @@ impl ShareFetch {
             }
             let retry_in = self.attempt(&wait);
             self.shares.end_pause(&self.session, true);
-            if self.partitions.iter().any(|one| one.led.is_err() || !one.delivery.acquired.is_empty()) {
+            // A wait must not end before the state is loaded and checked, or it would miss records that exist.
+            let is_loading = |one: &FetchedShare| {
+                one.led
+                    .as_ref()
+                    .is_ok_and(|led| one.needs_check || one.is_cold || !led.has_stored(one.revision))
+            };
+            if self.partitions.iter().any(|one| !one.delivery.acquired.is_empty()) {
+                break;
+            }
+            let (is_loading, has_error) =
+                (self.partitions.iter().any(is_loading), self.partitions.iter().any(|one| one.led.is_err()));
+            if has_error && !is_loading {
                 break;
             }
             if retry_in.is_zero() {
@@ -168,13 +179,7 @@ impl ShareFetch {
                 continue;
             }
             self.request_flush();
-            // A short wait must not end before the state is loaded and checked, or it would miss records that exist.
-            let is_loading = |one: &FetchedShare| {
-                one.needs_check
-                    || one.is_cold
-                    || one.led.as_ref().is_ok_and(|led| !led.has_stored(one.revision))
-            };
-            let floor = if self.partitions.iter().any(is_loading) { LOAD_WAIT } else { Duration::ZERO };
+            let floor = if is_loading && !has_error { LOAD_WAIT } else { Duration::ZERO };
             tokio::select! {
                 () = WatermarkAdvanced(wait.clone()) => {}
                 () = tokio::time::sleep_until(started + self.limits.max_wait.max(floor)) => break,

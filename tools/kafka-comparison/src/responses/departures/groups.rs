@@ -43,6 +43,10 @@ impl Context<'_> {
                 .is_some_and(|chronik| kafka < chronik && chronik - kafka + kept <= before)
     }
 
+    fn follows_offset_reset(&self) -> bool {
+        self.earlier.iter().any(is_offset_reset)
+    }
+
     /// Returns whether Chronik's response has the higher number in this field.
     fn has_higher(&self, field: &str) -> bool {
         number(&self.chronik.response, field) > number(&self.kafka.response, field)
@@ -57,6 +61,12 @@ impl Context<'_> {
                 || changes_topics && exchange.returns("error_code", "NONE")
         })
     }
+}
+
+/// Returns whether this is an AlterShareGroupOffsets request without errors.
+fn is_offset_reset(exchange: &Exchange) -> bool {
+    exchange.request.iter().any(|line| line.field == "start_offset")
+        && exchange.response.iter().all(|line| line.field != "error_code" || line.value == "NONE")
 }
 
 /// Returns the number in the first line with this field.
@@ -82,6 +92,57 @@ fn acquired(exchange: &Exchange) -> i64 {
 
 /// The departures after which the servers' groups differ, so that the history ends.
 pub(super) static DIVERGING: &[Departure] = &[
+    Departure {
+        what: "AlterShareGroupOffsets for some partitions of a new topic",
+        why: "Kafka omits the others, also from assignments, until it has initialized them",
+        rules: &[
+            Rule {
+                apis: &[ApiKey::DescribeShareGroupOffsets],
+                paths: &["groups.topics.partitions"],
+                kafka: &["no entry"],
+                chronik: &["NONE"],
+                when: |context| context.follows_offset_reset(),
+            },
+            Rule {
+                apis: &[ApiKey::ShareGroupHeartbeat],
+                paths: &["assignment.topic_partitions"],
+                kafka: &["partitions: [0]"],
+                chronik: &[ANYTHING],
+                when: |context| context.follows_offset_reset(),
+            },
+        ],
+    },
+    Departure {
+        what: "ShareFetch after a reset of the group's offsets",
+        why: "Kafka's leader keeps the earlier state until it fails to store it",
+        rules: &[Rule {
+            apis: &[ApiKey::ShareFetch],
+            paths: &["responses.partitions*"],
+            kafka: &[NOTHING, "no entry"],
+            chronik: &[ANYTHING],
+            when: |context| {
+                let fetched = context
+                    .earlier
+                    .iter()
+                    .position(|exchange| exchange.request.iter().any(|line| line.field == "max_records"));
+                fetched.is_some_and(|at| context.earlier.iter().skip(at).any(is_offset_reset))
+            },
+        }],
+    },
+    Departure {
+        what: "Acknowledgement batches that share one offset",
+        why: "Kafka rejects only larger overlaps",
+        rules: &[Rule {
+            apis: &[ApiKey::ShareFetch, ApiKey::ShareAcknowledge],
+            paths: &["responses.partitions"],
+            kafka: &["NONE"],
+            chronik: &["INVALID_REQUEST"],
+            when: |context| {
+                let later_firsts = context.requested("first_offset").skip(1);
+                later_firsts.zip(context.requested("last_offset")).any(|(first, last)| first == last)
+            },
+        }],
+    },
     Departure {
         what: "Redeliveries",
         why: "Kafka throttles only the later ones, within one node",
