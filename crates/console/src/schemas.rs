@@ -1,11 +1,15 @@
 //! Schema pages: subjects, the diffs between versions, and deletion.
 
+mod compatibility;
+mod paths;
+mod rejection;
+
 use std::time::{Duration, Instant};
 
 use chronik_access::{Operation as Right, ResourceKind};
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::StatusCode;
-use chronik_http::axum::response::{IntoResponse, Response};
+use chronik_http::axum::response::Response;
 use chronik_http::{ApiError, AuditDetail, Requester, Routes, URL_BYTES_MAX};
 use chronik_schema_registry::{
     Reference, SchemaSelector, SchemaType, SoftDeleted, Subject, SubjectVersion, authorize_describe,
@@ -14,14 +18,16 @@ use chronik_schema_registry::{
 use maud::{Html, html};
 use similar::{ChangeTag, TextDiff};
 
+use self::paths::PATH;
+pub(crate) use self::paths::path_of;
+use self::rejection::rejected;
 use crate::form::{Form, bad, go_to};
 use crate::operations::{own_form, page};
 use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_topic, prose, wrapping};
-use crate::path_name::{PathName, in_path, segment};
+use crate::path_name::{PathName, in_path};
 use crate::state::{Console, SharedConsole};
 use crate::values::{readable, time_of};
 
-pub(crate) const PATH: &str = "/console/schemas";
 /// The time limit for computing a page's minimal diffs. Long schemas with nothing in common would take minutes.
 pub(crate) const COMPARING: Duration = Duration::from_millis(300);
 
@@ -39,11 +45,10 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
         .add(page(PATH, "console_schemas").for_authenticated(), list)
         .add(page("/console/schemas/{subject}", "console_schema").for_authenticated(), show)
         .add(own_form("/console/schemas/{subject}/delete", "console_delete_schema").writes_data(), delete)
-}
-
-/// Returns the path of a subject's page.
-pub(crate) fn path_of(subject: &str) -> String {
-    format!("{PATH}/{}", segment(subject))
+        .add(
+            own_form("/console/schemas/{subject}/compatibility", "console_set_compatibility").writes_data(),
+            compatibility::alter,
+        )
 }
 
 /// Renders a subject's name, as a link unless the URL would be too long.
@@ -187,7 +192,12 @@ async fn show(
                 format!("subject {} does not exist", truncated_name(&name)),
             )
         })?;
-    let may_delete = may_with_topic(&requester, Right::Alter, &subject.topic);
+    let may_alter = may_with_topic(&requester, Right::Alter, &subject.topic);
+    let level = console
+        .registry
+        .level_for(&requester, &name)
+        .await
+        .map_err(|rejection| unavailable(rejection.to_string()))?;
     let has_topic = !console.node.topics(&|topic| topic == subject.topic).is_empty();
     let deadline = Instant::now() + COMPARING;
     let shown = newest_that_fit(&subject.versions);
@@ -200,8 +210,9 @@ async fn show(
             }
             @if has_topic { a href={ "/console/topics/" (subject.topic) } { "Topic " (subject.topic) } }
         }
+        (compatibility::render(&name, level, may_alter))
         @if subject.versions.is_empty() { p { "All versions of this subject are soft-deleted." } }
-        @else if may_delete { (deletion(&name, None, false)) }
+        @else if may_alter { (deletion(&name, None, false)) }
         @for (at, version) in newest_first {
             section {
                 h2 { "Version " (version.version) " " small { (version.kind.name()) ", id " (version.id) ", " (time_of(version.time)) } }
@@ -213,7 +224,7 @@ async fn show(
                     }
                     None => { pre { (readable(version.text.as_bytes()).1) } }
                 }
-                @if may_delete { (deletion(&name, Some(version.version), false)) }
+                @if may_alter { (deletion(&name, Some(version.version), false)) }
             }
         }
         @if shown < subject.versions.len() {
@@ -222,7 +233,7 @@ async fn show(
                 code { "/subjects/" (in_path(&subject.name)) "/versions" } "."
             }
         }
-        @if let Some(deleted) = &deleted { (deleted_versions(deleted, may_delete, subject.versions.is_empty())) }
+        @if let Some(deleted) = &deleted { (deleted_versions(deleted, may_alter, subject.versions.is_empty())) }
     };
     Ok(ConsolePage::new(&requester, MenuSection::Schemas, truncated_name(&name), body))
 }
@@ -288,30 +299,20 @@ async fn delete(
         let subject = truncated_name(&subject);
         return Err(bad(format!("the name entered does not match {subject:?}: nothing was deleted")).into());
     }
-    let (mut response, recorded) =
-        match console.registry.delete_for(&requester, &subject, version, permanent).await {
-            Ok(versions) => {
-                let what = match (version, versions.first()) {
-                    (Some(_), Some(version)) => format!("version {version} of"),
-                    _ => "subject".to_owned(),
-                };
-                let remains = console.registry.subject(&subject).await.is_ok_and(|found| found.is_some())
-                    || soft_deleted(&console, &requester, Some(&subject))
-                        .await
-                        .is_ok_and(|found| !found.is_empty());
-                let next = if remains { path_of(&subject) } else { PATH.to_owned() };
-                (go_to(&next), AuditDetail::This(format!("deleted {what} {subject}, permanent={permanent}")))
-            }
-            Err(rejection) => {
-                let status =
-                    StatusCode::from_u16(rejection.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-                (
-                    ApiError::new(status, "not_deleted", rejection.to_string()).into_response(),
-                    rejection.recorded(),
-                )
-            }
-        };
-    response.extensions_mut().insert(recorded);
+    let versions = match console.registry.delete_for(&requester, &subject, version, permanent).await {
+        Ok(versions) => versions,
+        Err(rejection) => return Ok(rejected("not_deleted", &rejection)),
+    };
+    let what = match (version, versions.first()) {
+        (Some(_), Some(version)) => format!("version {version} of"),
+        _ => "subject".to_owned(),
+    };
+    let remains = console.registry.subject(&subject).await.is_ok_and(|found| found.is_some())
+        || soft_deleted(&console, &requester, Some(&subject)).await.is_ok_and(|found| !found.is_empty());
+    let mut response = go_to(&if remains { path_of(&subject) } else { PATH.to_owned() });
+    response
+        .extensions_mut()
+        .insert(AuditDetail::This(format!("deleted {what} {subject}, permanent={permanent}")));
     Ok(response)
 }
 

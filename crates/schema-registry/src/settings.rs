@@ -46,7 +46,7 @@ impl Compatibility {
     }
 
     /// Returns the level's name.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::None => "NONE",
             Self::Backward => "BACKWARD",
@@ -136,7 +136,7 @@ pub struct Config {
 
 /// The name of the compatibility level in requests.
 const LEVEL_IN_REQUESTS: &str = "compatibility";
-const LEVEL: &str = "compatibilityLevel";
+pub(crate) const LEVEL: &str = "compatibilityLevel";
 
 impl Config {
     /// Applies an update: a value replaces the old one, and null clears it.
@@ -186,6 +186,11 @@ impl Config {
     pub(crate) fn with_level(mut self) -> Self {
         self.compatibility_level.get_or_insert_default();
         self
+    }
+
+    /// Returns the other settings.
+    pub(crate) fn without_level(self) -> Self {
+        Self { compatibility_level: None, ..self }
     }
 
     /// Returns whether the config adds metadata or rules to schemas.

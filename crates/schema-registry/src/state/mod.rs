@@ -75,8 +75,13 @@ impl RegistryState {
                 let of_all = self.configs.get("").cloned().unwrap_or_default();
                 own.clone().with_level().above(&of_all)
             }
-            None => self.in_scope(name, &self.configs).cloned().unwrap_or_default().with_level(),
+            None => self.inherited_config(name).cloned().unwrap_or_default().with_level(),
         }
+    }
+
+    /// Returns the config that applies to a name that has none.
+    pub(crate) fn inherited_config(&self, name: &str) -> Option<&Config> {
+        self.in_scope(name, &self.configs)
     }
 
     /// Returns the mode of exactly this name.
