@@ -16,7 +16,7 @@ use chronik_status::{count, duration, names};
 use maud::{Html, html};
 use serde::Deserialize;
 
-use super::configs::configs_path;
+use super::configs::{GroupConfigs, configs_path};
 use super::paths::{PATH, path_of};
 use super::{queue, reset};
 use crate::charts::{ChartUnit, chart};
@@ -59,13 +59,21 @@ pub(super) async fn show(
     let history = console.node.group_lags(client.coordinator(&id).await?, id.clone()).await;
     let oldest = oldest_unread(&client, &requester, &group).await;
     let may_reset = may_with_group(&requester, Right::Read, &id) && !group.offsets.is_empty();
-    let target = Form::of_query(&raw.unwrap_or_default());
+    let target = Form::of_query(raw.as_deref().unwrap_or_default());
     let reset = if may_reset { Some(reset::form(&client, &group, &target).await) } else { None };
     let may_see_configs = requester.rights.sees(Right::DescribeConfigs, ResourceKind::Group, &id);
     let has_configs = may_see_configs && group.r#type != GroupType::Classic;
-    let configs = if has_configs { client.group_overrides(&id).await? } else { Vec::new() };
+    let is_queue = has_configs && group.r#type == GroupType::Share;
+    let queue_configs =
+        if is_queue { Some(GroupConfigs::load(&client, &requester, &id).await?) } else { None };
+    let configs = match &queue_configs {
+        Some(configs) => configs.overrides(),
+        None if has_configs => client.group_overrides(&id).await?,
+        None => Vec::new(),
+    };
     let body = html! {
         h1 { (id) }
+        @if let Some(configs) = &queue_configs { (configs.notices(raw.as_deref())) }
         div #state data-refresh="10" {
             (tiles(&group, &oldest))
             @let causes = causes(&group);
@@ -75,7 +83,9 @@ pub(super) async fn show(
         }
         div #partitions data-refresh="10" { (GroupPartitions::new(&requester, &group, &oldest, may_reset).render(&query)) }
         div #members data-refresh="10" { (members(&group)) }
-        @if !configs.is_empty() {
+        @if let Some(configs) = &queue_configs {
+            (configs.of_queue())
+        } @else if !configs.is_empty() {
             h2 { "Config overrides" }
             div.scroll { table {
                 thead { tr { th { "Name" } th { "Value" } } }

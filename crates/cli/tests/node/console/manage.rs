@@ -209,6 +209,63 @@ fn a_group_is_configured_in_the_console_and_over_http_before_it_exists() {
 }
 
 #[test]
+fn a_queue_is_configured_on_its_page_with_the_units_of_the_cli() {
+    let node = node_with_topic();
+    run(&node, &["group", "reset-offsets", "jobs", "--share", "--topic", "t", "--to-earliest", "--execute"]);
+    let page = get(&node, "/console/groups/jobs").body;
+    assert!(page.contains(">share.record.lock.duration.ms</th>") && !page.contains("streams."), "{page}");
+    let action = between(between(&page, "id=\"change-config\"", "</form>"), "action=\"", "\"");
+    let name = "share.retry.backoff.max.ms";
+    let stored =
+        |group| node.send("GET", &format!("/v1/groups/{group}/configs"), "", "").json()["settings"].clone();
+    for typed in ["45s", "1.5h", "2 min", "3d", "1w", "250ms", "4711"] {
+        let changed = post(&node, action, "", &form(&[("preview", "1"), ("name", name), ("value", typed)]));
+        assert_eq!(changed.header("location"), format!("/console/groups/jobs?changed={name}"), "{typed}");
+        run(&node, &["group", "alter", "by-cli", "--set", &format!("{name}={typed}")]);
+        assert_eq!(stored("jobs"), stored("by-cli"), "{typed}");
+    }
+    let page = get(&node, &format!("/console/groups/jobs?changed={name}")).body;
+    assert!(page.contains("is now <strong>4,711 ms"), "{page}");
+    assert!(between(&page, "<h2>Configs", "Other inherited").contains(name), "{page}");
+    let preview = post(&node, action, "", &form(&[("preview", "1"), ("name", name), ("value", "6M")])).body;
+    assert!(preview.contains(action) && link(&preview, ">Cancel<") == "/console/groups/jobs", "{preview}");
+    assert_eq!(post(&node, action, "", &form(&[("name", name), ("value", "soon")])).status, 400);
+    assert_eq!(post(&node, action, "", &form(&[("name", name)])).status, 303);
+    assert_eq!(stored("jobs"), json!({}));
+}
+
+#[test]
+fn a_compatibility_level_is_shown_set_and_reset() {
+    let mut node = Node::start(&["--ephemeral", "--log-level", "info"]);
+    register(&node, "t-value", "AVRO", "\"int\"");
+    let put = |path, body| {
+        assert_eq!(node.send("PUT", path, "Content-Type: application/json\r\n", body).status, 200)
+    };
+    let alter = |fields| post(&node, "/console/schemas/t-value/compatibility", "", fields).status;
+    let expect = |level: &str, source: &str| {
+        let page = get(&node, "/console/schemas/t-value").body;
+        assert!(page.contains(&format!("Compatibility: <strong>{level}</strong> ({source}")), "{page}");
+        assert_eq!(page.contains("Reset the level"), source.starts_with("set"));
+        let config = node.send("GET", "/config/t-value?defaultToGlobal=true", "", "").json();
+        assert_eq!(config["compatibilityLevel"], level);
+        config
+    };
+    put("/config", r#"{"compatibility": "FULL"}"#);
+    expect("FULL", "inherited");
+    assert_eq!((alter(""), alter("level=MOST"), alter("level=NONE")), (303, 422, 303));
+    expect("NONE", "set for this subject");
+    assert_eq!(alter(""), 303);
+    expect("FULL", "inherited");
+
+    put("/config/t-value", r#"{"compatibility": "FORWARD", "normalize": true}"#);
+    assert_eq!(alter(""), 303);
+    assert_eq!(expect("BACKWARD", "the default")["normalize"], true);
+    put("/mode/t-value", r#"{"mode": "READONLY"}"#);
+    assert_eq!(alter("level=NONE"), 422);
+    node.expect_log("set the compatibility level of t-value to NONE");
+}
+
+#[test]
 fn topics_are_sorted_across_pages() {
     let node = Node::start(&["--ephemeral"]);
     let names: Vec<String> = (0..201).map(|at| format!("topic-{at:03}")).collect();
