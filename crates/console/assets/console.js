@@ -1,7 +1,7 @@
 // @ts-check
 // The entry point. Refreshes pages, and shows local times. All pages work without scripts.
 
-import { element, enhance, enhanceAll, isSignedOut, makeOverflowFocusable, pageOf } from './dom.js';
+import { element, enhance, enhanceAll, fitOverflow, isSignedOut, pageOf, stack } from './dom.js';
 import './forms.js';
 import { applyFilters } from './tables.js';
 import './cluster.js';
@@ -72,7 +72,7 @@ function isInUse(part) {
 }
 
 /**
- * Replaces an element's content. Disclosures stay open, and tables stay scrolled.
+ * Replaces an element's content. Disclosures stay open, and tables stay scrolled and stacked.
  * @param {HTMLElement} old
  * @param {HTMLElement} fresh
  */
@@ -80,6 +80,9 @@ function replaceContent(old, fresh) {
   const label = (/** @type {HTMLDetailsElement} */ details) => details.querySelector('summary')?.textContent;
   const opened = new Set([...old.querySelectorAll('details')].filter((details) => details.open).map(label));
   const scrolled = [...old.querySelectorAll('.scroll')].map((part) => part.scrollLeft);
+  // A table that is stacked only afterwards would shorten the page for a moment, and so scroll it.
+  const tables = old.querySelectorAll('table');
+  for (const [at, table] of fresh.querySelectorAll('table').entries()) if (tables[at]?.matches('.stacked')) stack(table);
   old.replaceChildren(...fresh.childNodes);
   for (const details of old.querySelectorAll('details')) details.open ||= opened.has(label(details));
   enhanceAll();
@@ -140,8 +143,8 @@ function showLocalTime(time) {
   time.replaceChildren(element('span', '', `${local} ${zone}`), ' ', element('small', '', `(${beside} UTC)`));
 }
 
-document.addEventListener('toggle', makeOverflowFocusable, true);
-window.addEventListener('resize', makeOverflowFocusable);
+document.addEventListener('toggle', fitOverflow, true);
+window.addEventListener('resize', fitOverflow);
 enhance('[data-find]', filterOnInput);
 enhance('time[datetime]', showLocalTime);
 enhanceAll();

@@ -26,12 +26,30 @@ export function enhance(selector, apply) {
 /** Enhances the elements that were added to the page. Call it after every change that adds some. */
 export function enhanceAll() {
   for (const run of enhancers) run();
-  makeOverflowFocusable();
+  fitOverflow();
 }
 
-/** Makes overflowing elements focusable, so that they can be scrolled with the keyboard. */
-export function makeOverflowFocusable() {
+/**
+ * Lets a phone show each row of a table as a card, whose values are labelled with their headings.
+ * @param {HTMLTableElement} table
+ */
+export function stack(table) {
+  // These have a layout for phones already.
+  if (table.matches('.stacked, .records, .configs')) return;
+  table.classList.add('stacked');
+  const headings = [...(table.tHead?.rows[0]?.cells ?? [])];
+  const labels = headings.map((heading) => (heading.querySelector('.unseen') ? '' : heading.textContent.trim()));
+  for (const cell of /** @type {NodeListOf<HTMLTableCellElement>} */ (table.querySelectorAll('tbody :is(th, td):not([colspan])'))) {
+    // A name is the card's title, but a number needs its label.
+    const isTitle = cell.matches('th') && !/^\d+$/.test((cell.querySelector('a') ?? cell).lastChild?.textContent ?? '');
+    if (!isTitle && labels[cell.cellIndex]) cell.dataset.label ??= labels[cell.cellIndex];
+  }
+}
+
+/** Stacks the tables that are too wide. What still overflows becomes focusable, so that the keyboard can scroll it. */
+export function fitOverflow() {
   for (const part of /** @type {NodeListOf<HTMLElement>} */ (document.querySelectorAll('.scroll, pre'))) {
+    if (part.scrollWidth > part.clientWidth) part.querySelectorAll('table').forEach(stack);
     if (part.scrollWidth > part.clientWidth || part.scrollHeight > part.clientHeight) part.tabIndex = 0;
     else part.removeAttribute('tabindex');
   }

@@ -176,6 +176,11 @@ pub(crate) fn wrapping(text: impl ToString) -> Html {
     html! { @if text.chars().nth(UNBROKEN_CHARACTERS).is_some() { span.long { (text) } } @else { (text) } }
 }
 
+/// Lets a dotted name or a list wrap between its parts.
+pub(crate) fn wrappable(text: &str) -> Html {
+    html! { @for part in text.split_inclusive(['.', ',', '/']) { (part) wbr; } }
+}
+
 /// Renders an error inside a page or form.
 pub(crate) fn error(message: &str) -> Html {
     html! { p.error role="alert" { (prose(message)) } }

@@ -13,6 +13,8 @@ const { chromium } = require('playwright-core')
 
 /** @typedef {import('playwright-core').Page} Page */
 
+const PHONE_WIDTH = 375
+
 const axe = readFileSync(require.resolve('axe-core/axe.min.js'), 'utf8')
 
 /** @type {import('playwright-core').Browser} */
@@ -95,8 +97,24 @@ function brokenWords() {
   return broken
 }
 
+/** Returns the page or the tables that must be scrolled sideways. Runs in the page. */
+function tooWide() {
+  const parts = [document.documentElement, ...document.querySelectorAll('.scroll')]
+  return parts.filter((part) => part.scrollWidth > part.clientWidth).map((part) => `${part.localName}: ${part.textContent.slice(0, 80)}`)
+}
+
 /**
- * Checks the current page: axe passes in light at 1280 px and in dark at 400 px, and at 400 px nothing overflows or breaks
+ * Checks that at 375 px neither the current page nor a table overflows.
+ * @param {Page} page
+ */
+async function checkPhone(page) {
+  await page.setViewportSize({ width: PHONE_WIDTH, height: 800 })
+  await page.evaluate(() => dispatchEvent(new Event('resize')))
+  assert.deepEqual(await page.evaluate(tooWide), [], `${page.url()} is wider than a phone`)
+}
+
+/**
+ * Checks the current page: axe passes in light at 1280 px and in dark at 375 px, and at 375 px nothing overflows or breaks
  * in the middle of a word. If SCREENSHOTS names a directory, saves both views there.
  * @param {Page} page
  */
@@ -104,7 +122,7 @@ async function checkPage(page) {
   const before = page.viewportSize()
   const address = new URL(page.url())
   const name = `${address.pathname}${address.search}`
-  for (const [colorScheme, width] of /** @type {const} */ ([['light', 1280], ['dark', 400]])) {
+  for (const [colorScheme, width] of /** @type {const} */ ([['light', 1280], ['dark', PHONE_WIDTH]])) {
     await page.emulateMedia({ colorScheme })
     await page.setViewportSize({ width, height: 800 })
     await page.evaluate(() => dispatchEvent(new Event('resize')))
@@ -116,7 +134,8 @@ async function checkPage(page) {
     assert.deepEqual(await inaccessible(page), [], `${name} ${colorScheme}`)
     assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} is wider than ${width} px`)
   }
-  assert.deepEqual(await page.evaluate(brokenWords), [], `${name} breaks words at 400 px`)
+  await checkPhone(page)
+  assert.deepEqual(await page.evaluate(brokenWords), [], `${name} breaks words on a phone`)
   await page.emulateMedia({ colorScheme: 'light' })
   if (before) await page.setViewportSize(before)
 }
@@ -220,4 +239,4 @@ function shop() {
   return shared
 }
 
-module.exports = { checkPage, chronik, freePort, open, shop, test, threeNodes }
+module.exports = { checkPage, checkPhone, chronik, freePort, open, shop, test, threeNodes }

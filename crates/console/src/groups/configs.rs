@@ -13,7 +13,7 @@ use maud::{Html, html};
 use super::paths::path_of;
 use crate::configs::{ChangePreview, change_form, changed_values, edit_button, go_to_changed};
 use crate::form::{Form, go_to};
-use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_group, prose, wrapping};
+use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_group, prose, wrappable, wrapping};
 use crate::path_name::PathName;
 use crate::values::{setting, setting_from};
 
@@ -115,7 +115,7 @@ impl<'a> GroupConfigs<'a> {
                         @let shown = setting(&config.name, exact);
                         @let is_override = ConfigOwner::Group(group).overrides(config);
                         tr {
-                            th scope="row" { (config.name) }
+                            th scope="row" { (wrappable(&config.name)) }
                             td { @if shown != exact { span.unbroken { (shown) } " " } code { (wrapping(exact)) } }
                             td { @if is_override { "group override" } @else { "default" } }
                             @if may_alter {

@@ -56,8 +56,3 @@ pub(super) fn quorum_role(status: &ClusterStatus, broker: &BrokerStatus) -> &'st
         "observer"
     }
 }
-
-/// Lets a dotted name or a list wrap between its parts.
-pub(super) fn wrappable(text: &str) -> Html {
-    html! { @for part in text.split_inclusive(['.', ',', '/']) { (part) wbr; } }
-}

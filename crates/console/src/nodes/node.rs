@@ -13,13 +13,13 @@ use chronik_rest::client_of;
 use chronik_status::{BrokerStatus, ClusterStatus, PartitionStatus, Problem, bytes, count, duration};
 use maud::{Html, html};
 
-use super::elements::{disk_usage, drain, may_move, quorum_role, state, wrappable};
+use super::elements::{disk_usage, drain, may_move, quorum_role, state};
 use super::settings::{self, SettingsScope};
 use super::timeout::within_timeout;
 use crate::charts;
 use crate::configs::changed_values;
 use crate::health::{problems, rate_tiles};
-use crate::page::{ConsolePage, MenuSection, PageError, prose, wrapping};
+use crate::page::{ConsolePage, MenuSection, PageError, prose, wrappable, wrapping};
 use crate::reports::{NodeReport, ReportRequest, report_of};
 use crate::samples::timeline;
 use crate::state::SharedConsole;

@@ -17,13 +17,13 @@ use maud::{Html, html};
 use tokio::task::JoinSet;
 
 use self::effect::{DynamicChange, NodeEffects};
-use super::elements::{PATH, wrappable};
+use super::elements::PATH;
 use super::timeout::{TIMEOUT, within_timeout};
 use crate::configs::{
     ChangePreview, change_form, changed_values, edit_button, go_to_changed, is_editable, stated,
 };
 use crate::form::Form;
-use crate::page::{ConsolePage, MenuSection, PageError, may_with_cluster};
+use crate::page::{ConsolePage, MenuSection, PageError, may_with_cluster, wrappable};
 use crate::state::{Console, SharedConsole};
 use crate::values::{setting, setting_from};
 

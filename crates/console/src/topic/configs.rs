@@ -9,7 +9,7 @@ use maud::{Html, html};
 
 use crate::configs::{ChangePreview, change_form, data_loss, edit_button, go_to_changed, stated};
 use crate::form::Form;
-use crate::page::{ConsolePage, MenuSection, PageError, command, confirm, wrapping};
+use crate::page::{ConsolePage, MenuSection, PageError, command, confirm, wrappable, wrapping};
 use crate::values::{setting, setting_from};
 
 /// The DescribeConfigs source of a topic-level override.
@@ -75,7 +75,7 @@ fn table_of(topic: &str, configs: &[&Config], may_alter: bool) -> Html {
                         @let exact = config.value.as_deref().unwrap_or("–");
                         @let shown = setting(&config.name, exact);
                         tr {
-                            th scope="row" { (config.name) }
+                            th scope="row" { (wrappable(&config.name)) }
                             td { @if shown != exact { span.unbroken { (shown) } " " } code { (wrapping(exact)) } }
                             td { (source(config)) }
                             @if may_alter {

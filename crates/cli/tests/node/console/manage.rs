@@ -213,7 +213,10 @@ fn a_queue_is_configured_on_its_page_with_the_units_of_the_cli() {
     let node = node_with_topic();
     run(&node, &["group", "reset-offsets", "jobs", "--share", "--topic", "t", "--to-earliest", "--execute"]);
     let page = get(&node, "/console/groups/jobs").body;
-    assert!(page.contains(">share.record.lock.duration.ms</th>") && !page.contains("streams."), "{page}");
+    assert!(
+        page.contains("Edit<span class=\"unseen\"> share.record.lock") && !page.contains("streams."),
+        "{page}"
+    );
     let action = between(between(&page, "id=\"change-config\"", "</form>"), "action=\"", "\"");
     let name = "share.retry.backoff.max.ms";
     let stored =
