@@ -369,8 +369,9 @@ node_settings! {
     sso_client_id: Option<String> = "sso.client.id", ValueType::Text, None, None, AtStart, Security;
     /// The console's client secret. A public client has none.
     sso_client_secret: Option<Password> = "sso.client.secret", ValueType::Secret, None, None, AtStart, Security;
-    /// The address at which browsers reach the console, such as `https://chronik.example.com`. The provider must allow
-    /// redirects to its paths `/console/sso/callback` and, after logout, `/console/sign-in`.
+    /// The address at which browsers reach the console, such as `https://chronik.example.com` or
+    /// `https://example.com/kafka`. The provider must allow redirects to `/console/sso/callback` and, after logout,
+    /// `/console/sign-in` under it.
     sso_console_url: Option<String> = "sso.console.url", ValueType::Text, None, None, AtStart, Security;
     /// The id of a public client with the device flow, which enables `chronik login`. It needs OAUTHBEARER in
     /// `sasl.enabled.mechanisms`.
@@ -628,6 +629,9 @@ node_settings! {
     /// The origins allowed to make cross-origin requests and read the responses (CORS), such as
     /// `https://console.example.com`; `*` allows all.
     http_cors_origins: Vec<String> = "http.cors.origins", ValueType::List(&[]), None, Some(""), AtStart, Http;
+    /// A path, such as `/kafka`, under which all HTTP routes are served too, for a reverse proxy that passes it on. A
+    /// proxy that strips the path sends it in the header `X-Forwarded-Prefix` instead.
+    http_path_prefix: Option<String> = "http.path.prefix", ValueType::Text, None, None, AtStart, Http;
     /// The timeout for an HTTP request, including receiving its body, until the response headers are ready. Some routes
     /// have their own timeout.
     http_request_timeout_ms: u64 = "http.request.timeout.ms", ValueType::Long { min: 10, max: 3_600_000 }, Millis, Some("30s"), AtStart, Http;

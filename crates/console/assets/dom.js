@@ -1,6 +1,9 @@
 // @ts-check
 // Functions that all scripts share.
 
+/** The path under which a reverse proxy serves this node, or nothing. The links in pages already have it. */
+export const PREFIX = new URL('../../..', import.meta.url).pathname.slice(0, -1);
+
 /** @type {(() => void)[]} */
 const enhancers = [];
 
@@ -83,7 +86,7 @@ export async function pageOf(response) {
  * @param {Response} response
  */
 export function isSignedOut(response) {
-  return response.redirected && new URL(response.url).pathname === '/console/sign-in';
+  return response.redirected && new URL(response.url).pathname === `${PREFIX}/console/sign-in`;
 }
 
 /**

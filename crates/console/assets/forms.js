@@ -1,7 +1,7 @@
 // @ts-check
 // Submits forms without leaving the page, so that an error keeps the input, and shows their CLI commands.
 
-import { copy, element, enhance, enhanceAll, isSignedOut, pageOf } from './dom.js';
+import { PREFIX, copy, element, enhance, enhanceAll, isSignedOut, pageOf } from './dom.js';
 
 /** @type {WeakSet<HTMLFormElement>} The forms that await a response. A second submission would produce a record twice. */
 let pending = new WeakSet();
@@ -15,7 +15,7 @@ async function submit(event) {
   if ((button?.getAttribute('formmethod') ?? form.getAttribute('method')) !== 'post') return;
   const action = new URL(button?.getAttribute('formaction') ?? form.getAttribute('action') ?? '', location.href);
   // Password managers watch for a real navigation.
-  if (action.pathname.startsWith('/console/sign-')) return;
+  if (action.pathname.startsWith(`${PREFIX}/console/sign-`)) return;
   event.preventDefault();
   if (pending.has(form)) return;
   pending.add(form);
@@ -39,7 +39,7 @@ async function send(form, action, button) {
   const fields = [...new FormData(form, button)].map(([name, value]) => [name, String(value).replace(/\r?\n/g, '\r\n')]);
   const response = await fetch(action, { method: 'POST', headers: { accept: 'text/html' }, body: new URLSearchParams(fields) });
   if (isSignedOut(response)) {
-    const link = Object.assign(element('a', '', 'Sign in'), { href: '/console/sign-in', target: '_blank' });
+    const link = Object.assign(element('a', '', 'Sign in'), { href: `${PREFIX}/console/sign-in`, target: '_blank' });
     showError(form, 'Your session has ended. ', link, ' in another tab, then submit again.');
     return false;
   }

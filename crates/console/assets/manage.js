@@ -1,9 +1,10 @@
 // @ts-check
 // Favourite topics, the record editor and the config form.
 
-import { enhance, pageOf } from './dom.js';
+import { PREFIX, enhance, pageOf } from './dom.js';
 
-const FAVOURITES = 'favourite topics';
+// The clusters behind one proxy share the browser's storage.
+const FAVOURITES = `favourite topics${PREFIX}`;
 
 /** @returns {string[]} */
 function favourites() {
@@ -42,7 +43,7 @@ function listFavourites() {
   list.hidden = names.length === 0;
   list.replaceChildren(...names.map((name) => {
     const link = document.createElement('a');
-    link.href = `/console/topics/${encodeURIComponent(name)}`;
+    link.href = `${PREFIX}/console/topics/${encodeURIComponent(name)}`;
     link.textContent = `★ ${name}`;
     return link;
   }));

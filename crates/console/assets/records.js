@@ -1,7 +1,7 @@
 // @ts-check
 // The record browser: continues a search step by step, follows live records, and shows a record below its row.
 
-import { copy, element, enhance, enhanceAll, isSignedOut, pageOf, textAt } from './dom.js';
+import { PREFIX, copy, element, enhance, enhanceAll, isSignedOut, pageOf, textAt } from './dom.js';
 
 const LIVE_ROWS = 200;
 const LIVE_RECONNECTS = 10;
@@ -153,7 +153,11 @@ function followLive(button) {
       if (update.count === 0) return;
       count += update.count;
       matches += update.matches;
-      for (const { row } of update.records) rows.insertAdjacentHTML('afterbegin', row);
+      for (const { row } of update.records) {
+        rows.insertAdjacentHTML('afterbegin', row);
+        // Only pages come with the prefix.
+        for (const link of rows.rows[0]?.querySelectorAll('a') ?? []) link.pathname = `${PREFIX}${link.pathname}`;
+      }
       while (rows.childElementCount > LIVE_ROWS) rows.lastElementChild?.remove();
       showCounts();
       enhanceAll();

@@ -45,7 +45,7 @@ async fn show(sessions: SessionHandle, Query(LoginQuery { next }): Query<LoginQu
 /// The password form does not depend on the identity provider.
 fn login_page(sessions: &SessionHandle, next: &str, refusal: Option<&ApiError>) -> Response {
     // The login's cookie must be set at the origin that the provider returns to.
-    let sso_url = sessions.sso_origin().map(|origin| format!("{origin}{SSO_PATH}?{}", next_query(next)));
+    let sso_url = sessions.sso_base_url().map(|base| format!("{base}{SSO_PATH}?{}", next_query(next)));
     let content = html! {
         main #main .login {
             h1 { "Chronik" }

@@ -47,8 +47,8 @@ pub trait Guard: Send + Sync + 'static {
 
 /// Starts browser sessions for the users of an identity provider.
 pub trait SingleSignOn: Send + Sync {
-    /// Returns the console's origin, such as `https://chronik.example.com`.
-    fn origin(&self) -> &str;
+    /// Returns the console's origin and path prefix, such as `https://example.com/kafka`.
+    fn base_url(&self) -> &str;
 
     /// Returns the provider's URL for a new login, and the secrets that the browser must keep until it returns.
     fn begin(self: Arc<Self>) -> BoxFuture<Result<(String, String), ApiError>>;

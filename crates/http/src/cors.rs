@@ -57,8 +57,9 @@ impl Origins {
             "cross-origin requests from {} are not allowed",
             String::from_utf8_lossy(origin.as_bytes())
         );
-        let refusal = ApiError::new(StatusCode::FORBIDDEN, "origin_refused", message)
-            .hint("start the node with that origin in http.cors.origins");
+        let refusal = ApiError::new(StatusCode::FORBIDDEN, "origin_refused", message).hint(
+            "start the node with that origin in http.cors.origins, or have its proxy pass the Host header on",
+        );
         CorsDecision::Respond(refusal.into_response())
     }
 

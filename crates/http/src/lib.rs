@@ -5,6 +5,7 @@
 //! - All errors have one format ([`ErrorBody`]): a machine-readable code, a message and a hint.
 //! - `middleware.rs` checks every request first: limits, host names (`hosts.rs`), CORS (`cors.rs`), and authentication
 //!   and authorization ([`Guard`]). It also audits state changes ([`Recorder`]).
+//! - Behind a reverse proxy, all routes can be under a [`PathPrefix`].
 //!
 //! | route | response |
 //! |---|---|
@@ -39,6 +40,7 @@ mod node;
 mod node_status;
 mod operation;
 mod peer;
+mod prefix;
 mod requester;
 mod response_memory;
 mod response_text;
@@ -80,6 +82,7 @@ pub use middleware::{HttpOptions, URL_BYTES_MAX};
 pub use node_status::NodeStatus;
 pub use operation::Operation;
 pub use peer::HttpPeer;
+pub use prefix::PathPrefix;
 pub use requester::{CallerPresence, ReadQuota, Requester, Rights};
 pub use response_memory::{
     MemoryLease, MemoryShortfall, ResponseMemory, WeakMemoryLease, decoding_bytes, json_values_bound,
@@ -141,10 +144,11 @@ pub fn router(node: Arc<dyn NodeStatus>, options: HttpOptions, others: Vec<Route
             }
         }
     }
-    router
+    let router = router
         .fallback(not_found)
         .method_not_allowed_fallback(method_not_allowed)
-        .layer(from_fn_with_state(options, middleware::enter))
+        .layer(from_fn_with_state(options.clone(), middleware::enter));
+    options.path_prefix.clone().strip_before(router)
 }
 
 impl Description {
@@ -174,11 +178,15 @@ fn description_routes() -> Routes<Arc<Description>> {
 }
 
 /// Serves the index. Browsers, which accept HTML, are redirected to the console if there is one.
-async fn index(State(description): State<Arc<Description>>, headers: HeaderMap) -> Response {
+async fn index(
+    State(description): State<Arc<Description>>,
+    prefix: PathPrefix,
+    headers: HeaderMap,
+) -> Response {
     let accepted = headers.get(header::ACCEPT).and_then(|accepted| accepted.to_str().ok());
     let is_browser = accepted.is_some_and(|accepted| accepted.contains("text/html"));
     let mut response = match description.console {
-        Some(console) if is_browser => Redirect::to(console).into_response(),
+        Some(console) if is_browser => Redirect::to(&format!("{prefix}{console}")).into_response(),
         _ => Json(description.index()).into_response(),
     };
     response.headers_mut().insert(header::VARY, HeaderValue::from_static("accept"));

@@ -22,6 +22,7 @@ use crate::hosts::Hosts;
 use crate::index_expression::IndexSelector;
 use crate::operation::{AccessRequirement, Operation, TopicsRead};
 use crate::peer::HttpPeer;
+use crate::prefix::{PathPrefix, is_html};
 use crate::requester::CallerPresence;
 use crate::streaming::{StreamContext, StreamingConnection};
 
@@ -41,6 +42,8 @@ pub struct HttpOptions {
     pub hosts: Hosts,
     /// The allowed cross-site origins (`http.cors.origins`).
     pub origins: Origins,
+    /// The path under which all routes are served too (`http.path.prefix`).
+    pub path_prefix: PathPrefix,
     /// The default timeout of operations (`http.request.timeout.ms`).
     pub time_limit: Duration,
     /// How long a streaming request may be idle (`connections.max.idle.ms`).
@@ -58,6 +61,7 @@ impl Default for HttpOptions {
             writes: Writes::default(),
             hosts: Hosts::default(),
             origins: Origins::default(),
+            path_prefix: PathPrefix::default(),
             time_limit: Duration::from_secs(30),
             idle_limit: Duration::from_secs(600),
             body_bytes_max: 64 << 10,
@@ -78,6 +82,10 @@ pub(crate) async fn enter(State(options): State<Arc<HttpOptions>>, request: Requ
     }
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    // Otherwise nginx holds events back until its buffer is full.
+    if headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream") {
+        headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+    }
     response
 }
 
@@ -117,7 +125,8 @@ impl OperationPolicy {
     }
 }
 
-/// Enforces the operation's policy and timeout, and renders errors in its format.
+/// Enforces the operation's policy and timeout, and renders errors in its format. A web page gets the request's
+/// path prefix.
 pub(crate) async fn serve(
     State(rule): State<Arc<OperationPolicy>>,
     request: Request,
@@ -125,13 +134,17 @@ pub(crate) async fn serve(
 ) -> Response {
     let Some(refuse) = rule.operation.refuse else { return authorize(rule, request, next).await };
     let uri = request.uri().clone();
+    let prefix = match PathPrefix::of(request.headers(), request.extensions()) {
+        _ if !rule.operation.is_web_page => PathPrefix::default(),
+        Ok(prefix) => prefix,
+        Err(error) => return refuse(&error, &uri),
+    };
     let response = authorize(rule, request, next).await;
-    let kind = response.headers().get(header::CONTENT_TYPE);
-    let is_rendered = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
-    match response.extensions().get::<ApiError>() {
-        Some(error) if !is_rendered => refuse(error, &uri),
+    let response = match response.extensions().get::<ApiError>() {
+        Some(error) if !is_html(response.headers()) => refuse(error, &uri),
         _ => response,
-    }
+    };
+    prefix.add_to(response).await
 }
 
 async fn authorize(rule: Arc<OperationPolicy>, mut request: Request, next: Next) -> Response {

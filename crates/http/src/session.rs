@@ -11,6 +11,7 @@ use crate::access::{Guard, SingleSignOn};
 use crate::credentials::{Credentials, cookie, cookie_name};
 use crate::error::{ApiError, failed};
 use crate::peer::HttpPeer;
+use crate::prefix::PathPrefix;
 
 /// How long a user has to authenticate at the identity provider, in seconds.
 const SSO_SECONDS: u32 = 900;
@@ -21,10 +22,11 @@ fn sso_cookie_name(sso: &dyn SingleSignOn) -> &'static str {
 }
 
 fn is_https(sso: &dyn SingleSignOn) -> bool {
-    sso.origin().starts_with("https://")
+    sso.base_url().starts_with("https://")
 }
 
-/// Unlike the session's cookie, this one must accompany the provider's cross-site redirect.
+/// Unlike the session's cookie, this one must accompany the provider's cross-site redirect. Browsers accept its name
+/// only with the path `/`.
 fn sso_cookie(sso: &dyn SingleSignOn, value: &str, seconds: u32) -> Result<HeaderValue, ApiError> {
     let (name, secure) = (sso_cookie_name(sso), if is_https(sso) { "; Secure" } else { "" });
     let text = format!("{name}={value}; Path=/; HttpOnly; SameSite=Lax; Max-Age={seconds}{secure}");
@@ -36,6 +38,10 @@ pub struct SessionHandle {
     guard: Arc<dyn Guard>,
     caller: Option<HttpPeer>,
     cookie: String,
+    /// The cookie's path, which keeps it from the other applications behind a proxy.
+    prefix: PathPrefix,
+    /// Whether a proxy reports that the browser uses HTTPS.
+    is_forwarded_https: bool,
     session: Option<String>,
     /// The secrets of a single sign-on in progress, a `|`, and the caller's text.
     pending_sso: Option<String>,
@@ -66,9 +72,9 @@ impl SessionHandle {
         self.header("", false, "; Max-Age=0").ok()
     }
 
-    /// Returns the origin at which single sign-on must start, if it is configured.
-    pub fn sso_origin(&self) -> Option<String> {
-        self.guard.single_sign_on().map(|sso| sso.origin().to_owned())
+    /// Returns the origin and path prefix at which single sign-on must start, if it is configured.
+    pub fn sso_base_url(&self) -> Option<String> {
+        self.guard.single_sign_on().map(|sso| sso.base_url().to_owned())
     }
 
     /// Starts single sign-on, and returns the provider's URL and a cookie. The cookie keeps `text`, which must be
@@ -113,10 +119,13 @@ impl SessionHandle {
 
     fn header(&self, session: &str, is_secure: bool, more: &str) -> Result<HeaderValue, ApiError> {
         let is_over_tls = self.caller.as_ref().is_some_and(|caller| caller.is_over_tls);
-        let secure = if is_secure || is_over_tls { "; Secure" } else { "" };
+        let secure = if is_secure || is_over_tls || self.is_forwarded_https { "; Secure" } else { "" };
         let name = &self.cookie;
-        HeaderValue::try_from(format!("{name}={session}; Path=/; HttpOnly; SameSite=Strict{secure}{more}"))
-            .map_err(|_| failed())
+        let path = if self.prefix.as_str().is_empty() { "/" } else { self.prefix.as_str() };
+        HeaderValue::try_from(format!(
+            "{name}={session}; Path={path}; HttpOnly; SameSite=Strict{secure}{more}"
+        ))
+        .map_err(|_| failed())
     }
 }
 
@@ -132,6 +141,11 @@ impl<S: Send + Sync> FromRequestParts<S> for SessionHandle {
             guard,
             caller: parts.extensions.get::<HttpPeer>().cloned(),
             cookie: cookie_name(&parts.uri, &parts.headers),
+            prefix: PathPrefix::of(&parts.headers, &parts.extensions)?,
+            is_forwarded_https: parts
+                .headers
+                .get("x-forwarded-proto")
+                .is_some_and(|scheme| scheme == "https"),
             session: Credentials::of(&parts.uri, &parts.headers).session,
         })
     }

@@ -15,6 +15,7 @@ mod link_schemas;
 mod listener_security;
 mod metrics;
 mod oauth;
+mod path_prefix;
 mod remote_storage;
 mod routes;
 mod schema_registry;

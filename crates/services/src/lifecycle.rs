@@ -23,7 +23,7 @@ use crate::oauth::BearerKeys;
 use crate::routes::{self, HttpServices};
 use crate::sessions::HttpSessions;
 use crate::sso::{ConsoleSso, SsoService};
-use crate::{console, metrics, schema_registry, search, setting_digests};
+use crate::{console, metrics, path_prefix, schema_registry, search, setting_digests};
 
 /// Starts one node with all services, and restarts it. Clones belong to the same node.
 #[derive(Clone, Default)]
@@ -56,6 +56,7 @@ impl NodeStarter {
     ) -> Result<Box<dyn ConfiguredServices>, StartError> {
         let sso = SsoService::from_settings(settings, config)?;
         check_kerberos(settings)?;
+        path_prefix::configured(config).map_err(StartError::Config)?;
         let bearer_keys = BearerKeys::from_settings(settings, config, sso.as_ref(), clock)?;
         let declared = match self.declared.get() {
             Some(kept) => kept,

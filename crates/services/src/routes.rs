@@ -76,6 +76,8 @@ pub(crate) fn options(
         },
         hosts: Hosts::new(named.chain(listens).chain(peers).chain(sso_host)),
         origins: Origins::new(config.http_cors_origins.iter().cloned().chain(sso_origin)),
+        // It was validated at startup.
+        path_prefix: crate::path_prefix::configured(config).unwrap_or_default(),
         time_limit: Duration::from_millis(config.http_request_timeout_ms),
         idle_limit: Duration::from_millis(config.connections_max_idle_ms),
         body_bytes_max: config.http_request_max_bytes,

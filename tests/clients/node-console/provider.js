@@ -31,9 +31,9 @@ const page = (body) => `<!doctype html><html lang="en"><title>Provider</title><l
 
 /**
  * Starts the provider. It is on another site than 127.0.0.1, so browsers apply their rules for cross-site cookies.
- * @param {string} consoleOrigin
+ * @param {string} base The console's origin and path prefix.
  */
-async function startProvider(consoleOrigin) {
+async function startProvider(base) {
   const { default: Provider } = await import(require.resolve('oidc-provider'))
   const { createMemoryAdapter } = await import(require.resolve('oidc-provider/lib/adapters/memory_adapter.js'))
   // Keeps the sessions when a key rotation builds a new provider.
@@ -74,8 +74,8 @@ async function startProvider(consoleOrigin) {
         {
           client_id: 'console',
           client_secret: CLIENT_SECRET,
-          redirect_uris: [`${consoleOrigin}/console/sso/callback`],
-          post_logout_redirect_uris: [`${consoleOrigin}/console/sign-in`]
+          redirect_uris: [`${base}/console/sso/callback`],
+          post_logout_redirect_uris: [`${base}/console/sign-in`]
         },
         {
           client_id: 'cli',

@@ -3,6 +3,7 @@
 mod cluster;
 mod formats;
 mod manage;
+mod proxy;
 mod records;
 mod settings;
 
@@ -219,6 +220,7 @@ fn a_user_sees_only_authorized_resources() {
     assert!(!with_cookie("/console/schemas").body.contains("New schema"));
     let theirs = "subject=orders-value&type=AVRO&schema=%22string%22";
     assert_eq!(post(&node, "/console/new-schema", &cookie, theirs).status, 403);
+    assert_eq!(post(&node, "/console/schemas/orders-value/compatibility", &cookie, "level=NONE").status, 403);
     let denied = post(&node, "/console/new-schema/check", &cookie, theirs).body;
     assert!(denied.contains("is not authorized to Write") && !denied.contains(">Register<"), "{denied}");
     assert!(matches!(with_cookie("/console/topics/wages").status, 403 | 404));

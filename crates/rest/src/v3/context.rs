@@ -8,7 +8,7 @@ use chronik_client::{Client, ClientError};
 use chronik_http::axum::extract::FromRequestParts;
 use chronik_http::axum::http::header;
 use chronik_http::axum::http::request::Parts;
-use chronik_http::{ApiError, Operation, Requester};
+use chronik_http::{ApiError, Operation, PathPrefix, Requester};
 use chronik_schema_registry::Registry;
 use serde_json::{Map, Value, json};
 
@@ -71,6 +71,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ClusterContext {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let requester = Requester::from_request_parts(parts, state).await?;
+        let Ok(prefix) = PathPrefix::from_request_parts(parts, state).await;
         let client = client_of(&requester);
         let metadata = client.metadata(Some(&[]), false).await.map_err(refusal)?;
         let id = metadata.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default();
@@ -86,7 +87,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ClusterContext {
         }
         let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
         let scheme = if requester.is_over_tls { "https" } else { "http" };
-        Ok(Self { base: format!("{scheme}://{host}{below}/v3/clusters/{id}"), id, client, metadata })
+        Ok(Self { base: format!("{scheme}://{host}{prefix}{below}/v3/clusters/{id}"), id, client, metadata })
     }
 }
 

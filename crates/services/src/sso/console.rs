@@ -102,8 +102,8 @@ impl ConsoleSso {
 }
 
 impl SingleSignOn for ConsoleSso {
-    fn origin(&self) -> &str {
-        &self.service.origin
+    fn base_url(&self) -> &str {
+        &self.service.base_url
     }
 
     fn begin(self: Arc<Self>) -> BoxFuture<Result<(String, String), ApiError>> {

@@ -16,6 +16,7 @@ use chronik_sso::{ConsoleClient, LoginSettings, Provider, ProviderTransport, Sso
 use tokio::sync::Mutex as AsyncMutex;
 
 use crate::listener_security::is_open;
+use crate::path_prefix::before_console;
 pub(crate) use console::ConsoleSso;
 pub(crate) use routes::routes;
 
@@ -33,8 +34,8 @@ pub(crate) struct SsoService {
     issuer: String,
     ca_file: Option<PathBuf>,
     console_url: Url,
-    /// The origin of `console_url`.
-    origin: String,
+    /// The origin and path prefix of `console_url`.
+    base_url: String,
     client: ConsoleClient,
     login: Option<LoginSettings>,
     /// How an ID token names its user and groups.
@@ -90,10 +91,11 @@ impl SsoService {
         )?;
         let console_url =
             secure_url(&console_url).map_err(|problem| format!("sso.console.url: {problem}"))?;
-        if !matches!(console_url.path().trim_end_matches('/'), "" | "/console") {
-            return Err("sso.console.url has a path: give the console a host name of its own".to_owned());
-        }
-        let url_of = |path| console_url.join(path).map_err(|error| format!("sso.console.url: {error}"));
+        let prefix =
+            before_console(console_url.path()).map_err(|problem| format!("sso.console.url: {problem}"))?;
+        let url_of = |path| {
+            console_url.join(&format!("{prefix}{path}")).map_err(|error| format!("sso.console.url: {error}"))
+        };
         let scopes = config.sso_scopes.iter().flat_map(|scopes| scopes.split_whitespace());
         let scopes: Vec<String> = scopes.filter(|scope| *scope != "openid").map(str::to_owned).collect();
         let groups_claim = Some(config.sso_groups_claim.clone()).filter(|claim| !claim.is_empty());
@@ -133,7 +135,7 @@ impl SsoService {
             }),
             issuer,
             ca_file: config.sso_ca_file.clone(),
-            origin: console_url.origin().ascii_serialization(),
+            base_url: format!("{}{prefix}", console_url.origin().ascii_serialization()),
             console_url,
             session_lifetime: Duration::from_millis(config.sso_session_lifetime_ms),
             discovery: AsyncMutex::new(None),
@@ -142,7 +144,10 @@ impl SsoService {
 
     /// Returns the console's host name and origin, which HTTP requests may use.
     pub(crate) fn host_and_origin(&self) -> (String, String) {
-        (self.console_url.host_str().unwrap_or_default().to_owned(), self.origin.clone())
+        (
+            self.console_url.host_str().unwrap_or_default().to_owned(),
+            self.console_url.origin().ascii_serialization(),
+        )
     }
 
     /// Returns the rules for the tokens of `chronik login`. Without `sso.cli.client.id`, no token satisfies them.
@@ -239,6 +244,12 @@ mod tests {
             ("chronik.example".to_owned(), "https://chronik.example".to_owned())
         );
         assert_eq!(sso.client.scopes, ["profile", "groups"]);
+        for url in ["https://example.com/kafka", "https://example.com/kafka/console/"] {
+            let sso = service(&[("sso.console.url", url)]).unwrap().unwrap();
+            assert_eq!(sso.base_url, "https://example.com/kafka");
+            assert_eq!(sso.client.logged_out_url.as_str(), "https://example.com/kafka/console/sign-in");
+            assert_eq!(sso.host_and_origin().1, "https://example.com");
+        }
     }
 
     #[test]
@@ -251,7 +262,7 @@ mod tests {
             ("sso.client.id", "", "needs sso.client.id"),
             ("sso.console.url", "", "needs sso.console.url"),
             ("sso.console.url", "chronik.example", "sso.console.url: expected https://"),
-            ("sso.console.url", "https://example/chronik", "has a path"),
+            ("sso.console.url", "https://example/a;b", "sso.console.url: expected a path"),
             ("sso.ca.file", "/no/such.pem", "sso.ca.file"),
             ("security", "open", "set security = required"),
         ] {

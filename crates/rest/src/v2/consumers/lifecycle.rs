@@ -9,7 +9,7 @@ use chronik_client::Consumer;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{HeaderMap, Method, StatusCode, header};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Json, NoSlot, Operation, Path, Requester, Routes};
+use chronik_http::{ApiError, Json, NoSlot, Operation, Path, PathPrefix, Requester, Routes};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
@@ -75,6 +75,7 @@ async fn create(
     State(consumers): State<Consumers>,
     requester: Requester,
     Path(group): Path<String>,
+    prefix: PathPrefix,
     headers: HeaderMap,
     new: Result<Json<NewConsumer>, ApiError>,
 ) -> Result<Typed<CreatedConsumer>, ApiError> {
@@ -145,7 +146,8 @@ async fn create(
     tokio::spawn(end_when_idle(Arc::downgrade(&consumers), key, Arc::downgrade(&instance), ended));
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
     let scheme = if requester.is_over_tls { "https" } else { "http" };
-    let base_uri = format!("{scheme}://{host}/consumers/{}/instances/{}", escaped(&group), escaped(&name));
+    let base_uri =
+        format!("{scheme}://{host}{prefix}/consumers/{}/instances/{}", escaped(&group), escaped(&name));
     Ok(Typed(MEDIA_TYPE, CreatedConsumer { instance_id: name, base_uri }))
 }
 
