@@ -23,6 +23,6 @@ pub use json::JsonSchema;
 pub use json_form::JsonForm;
 pub use json_value::{InvalidJson, deserialize_value, parse_stored_value, parse_value};
 pub use parsed::{ParsedSchema, SchemaType};
-pub use protobuf::ProtobufSchema;
+pub use protobuf::{DescriptorSets, ProtobufMessage, ProtobufSchema};
 pub use reason::readable_reason;
 pub use reference::ReferencedSchema;

@@ -2,6 +2,7 @@
 
 mod compare;
 mod descriptor;
+mod descriptor_sets;
 mod difference;
 mod file;
 mod grammar;
@@ -24,6 +25,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 
 use crate::{ComparisonLimit, InvalidSchema, ReferencedSchema, SchemaMismatch};
 use compare::ComparedSchema;
+pub use descriptor_sets::{DescriptorSets, ProtobufMessage};
 use file::ProtoFile;
 use names::NameResolver;
 use values::MessageTypes;

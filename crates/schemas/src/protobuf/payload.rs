@@ -44,6 +44,15 @@ impl ProtobufSchema {
         Ok(bytes)
     }
 
+    /// Returns a dotted path of field names as decoded values have it, for each message that has those fields:
+    /// `shipTo.zipCode` for `ship_to.zip_code`.
+    pub fn json_paths(&self, path: &str) -> impl Iterator<Item = String> {
+        let types = self.types().into_iter();
+        types.flat_map(move |types| {
+            types.roots.iter().filter_map(move |root| types.json_path(&root.name, path))
+        })
+    }
+
     pub(crate) fn field_forms(&self) -> FieldForms {
         self.types().map(MessageTypes::field_forms).unwrap_or_default()
     }
@@ -109,7 +118,7 @@ fn root<'a>(types: &'a MessageTypes, indexes: &[usize]) -> Result<&'a RootMessag
 }
 
 /// Adds a well-known file and its imports.
-fn add_known(pool: &mut DescriptorPool, name: &str) {
+pub(super) fn add_known(pool: &mut DescriptorPool, name: &str) {
     let Some(file) = known::pool().get_file_by_name(name) else { return };
     if pool.get_file_by_name(name).is_none() {
         file.dependencies().for_each(|file| add_known(pool, file.name()));

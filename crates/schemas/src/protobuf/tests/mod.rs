@@ -3,6 +3,7 @@
 mod compare;
 mod damaged;
 mod descriptor;
+mod descriptor_sets;
 mod mapping;
 mod normalize;
 mod text;

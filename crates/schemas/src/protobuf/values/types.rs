@@ -79,6 +79,10 @@ impl MessageTypes {
         self.messages.get(name)
     }
 
+    pub(in crate::protobuf) fn has_message(&self, name: &str) -> bool {
+        self.messages.contains_key(name)
+    }
+
     /// Returns the forms of the first message's fields.
     pub(in crate::protobuf) fn field_forms(&self) -> FieldForms {
         let Some(layout) = self.roots.first().and_then(|root| self.message(&root.name)) else {
@@ -92,6 +96,32 @@ impl MessageTypes {
             FieldForm { is_text, is_nullable: false }
         };
         layout.numbers.keys().filter_map(|name| Some((name.clone(), form(layout.named(name)?)))).collect()
+    }
+
+    /// Replaces the declared names in a dotted path with JSON names. Returns `None` if the message lacks a field. The
+    /// keys of maps, and everything within a well-known type, stay as they are.
+    pub(in crate::protobuf) fn json_path(&self, message: &str, path: &str) -> Option<String> {
+        let (mut layout, mut rest, mut json) = (self.message(message)?, path, Vec::new());
+        loop {
+            let mut names = rest.splitn(2, '.');
+            let field = layout.named(names.next()?)?;
+            json.push(field.json_name.as_str());
+            let mut kind = &field.kind;
+            if let FieldShape::Map(_, value) = &field.shape
+                && let Some(entry) = names.next()
+            {
+                (names, kind) = (entry.splitn(2, '.'), value);
+                json.extend(names.next());
+            }
+            let inner = kind.as_message().map(MessageDescriptor::full_name);
+            match (inner.filter(|name| WellKnownType::of(name).is_none()), names.next()) {
+                (Some(inner), Some(below)) => (layout, rest) = (self.message(inner)?, below),
+                (_, below) => {
+                    json.extend(below);
+                    return Some(json.join("."));
+                }
+            }
+        }
     }
 
     /// Returns the name of an enum constant.
