@@ -17,6 +17,10 @@ use crate::parser::ParseStrictness;
 use crate::registry::Registry;
 use crate::state::{RegistryState, SchemaVersion};
 
+/// The most Protobuf schemas that are returned for a topic, and the size of their texts after which no more are.
+const TOPIC_SCHEMAS_MAX: usize = 100;
+const TOPIC_SCHEMA_BYTES: usize = 2 << 20;
+
 /// A subject with its versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
@@ -131,6 +135,34 @@ impl Registry {
             Err(rejection) if rejection.status() < 500 => Ok(None),
             Err(rejection) => Err(rejection.message),
         }
+    }
+
+    /// Returns the newest Protobuf schemas of the subject `TOPIC-value`, soft-deleted ones included. Every reader of the
+    /// topic may describe them. Unless they `must_be_recent`, those that other nodes have registered may be missing.
+    ///
+    /// # Errors
+    /// A human-readable message if the registry is unavailable.
+    pub async fn protobuf_schemas(
+        self: &Arc<Self>,
+        topic: &str,
+        must_be_recent: bool,
+    ) -> Result<Vec<Arc<ParsedSchema>>, String> {
+        let subject = format!("{topic}-value");
+        let found = self.read_loaded(must_be_recent, move |state, parser| {
+            let mut bytes = 0;
+            let schemas = state.versions(&subject).iter().rev().map(|version| &version.schema);
+            let schemas =
+                schemas.filter(|schema| schema.kind == SchemaType::Protobuf).take(TOPIC_SCHEMAS_MAX);
+            let schemas = schemas.take_while(|schema| {
+                let has_room = bytes < TOPIC_SCHEMA_BYTES;
+                bytes += schema.text.len();
+                has_room
+            });
+            Ok(schemas
+                .filter_map(|it| parser.parse(state, &subject, it, ParseStrictness::Stored).ok())
+                .collect())
+        });
+        found.await.map_err(|rejection| rejection.message)
     }
 
     /// Decodes the keys or values of a topic's records, each given with its schema header if it has one

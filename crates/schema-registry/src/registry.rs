@@ -224,11 +224,28 @@ impl Registry {
         self: &Arc<Self>,
         look: impl Fn(&RegistryState, &CachingParser) -> LookupResult<T> + Clone + Send + 'static,
     ) -> LookupResult<T> {
-        let is_fresh = |last: &LastRead| last.ended.is_some_and(|ended| ended.elapsed() < FRESH);
-        if self.reads.try_lock().is_ok_and(|last| is_fresh(&last)) {
+        if self.is_fresh() {
             return self.look(move |loaded, parser| look(&loaded.state, parser)).await;
         }
         self.read_immutable(look).await
+    }
+
+    /// Runs a lookup whose result may grow, on a state that was loaded whole. If it `must_be_recent`, it misses at most
+    /// what other nodes wrote within the last second.
+    pub(crate) async fn read_loaded<T: Send + 'static>(
+        self: &Arc<Self>,
+        must_be_recent: bool,
+        look: impl Fn(&RegistryState, &CachingParser) -> LookupResult<T> + Clone + Send + 'static,
+    ) -> LookupResult<T> {
+        let is_whole = self.known.progress.lock().is_whole;
+        match is_whole && (!must_be_recent || self.is_fresh()) {
+            true => self.read_immutable(look).await,
+            false => self.read(look).await,
+        }
+    }
+
+    fn is_fresh(&self) -> bool {
+        self.reads.try_lock().is_ok_and(|last| last.ended.is_some_and(|ended| ended.elapsed() < FRESH))
     }
 
     /// Evaluates a request on the latest state and writes the resulting records. Evaluates it again after a write

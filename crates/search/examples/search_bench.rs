@@ -266,7 +266,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("latest record of a key: p50 {:.2} ms", times.get(50).copied().unwrap_or(0.0));
 
     for query in ["level:error", "4711", "\"connection reset\" AND latency_ms:>1000"] {
-        let matcher = search.matcher("logs", query).map_err(|error| format!("{error:?}"))?;
+        let matcher =
+            search.matcher("logs", query, &Default::default()).map_err(|error| format!("{error:?}"))?;
         let (mut at, mut hits, mut spent) = (0, 0, Duration::ZERO);
         while at < host.end().min(200_000) {
             let read = host.read(&TopicId::from_random([1; 16]), 0, at, 1 << 20)?;

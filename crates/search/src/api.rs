@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::bad_request::{bad, parse_query};
 use crate::collect::rank_text;
 use crate::document::kinds;
+use crate::field_names::FieldNames;
 use crate::fields::{EXACT, HEADERS_ROOT, PARTITION, TIMESTAMP, VALUE_ROOT};
 use crate::gather::{Gathered, Search};
 use crate::host::TopicInfo;
@@ -89,6 +90,11 @@ impl Search {
             return Err(bad("bad_limit", format!("limit {limit} exceeds the maximum of {LIMIT_MAX}"))
                 .hint("pass a response's `next` as the cursor to get the following hits"));
         }
+        let counted: Vec<QueryTarget> =
+            request.terms.iter().take(TERMS_MAX).map(|it| QueryTarget::of(it)).collect();
+        let names = FieldNames::of([&query], counted.iter().filter_map(QueryTarget::json_field));
+        let names = self.indexed_names(&topic, names).await;
+        let query = names.apply(query);
         let (wanted, marks) =
             (request.highlight.then(|| HighlightTerms::of(&query)), HighlightOptions::default());
         let shards = ShardRequest {
@@ -99,16 +105,17 @@ impl Search {
             order,
             limit,
             after: request.cursor.as_deref().map(|text| cursor(text, order)).transpose()?,
-            aggregations: aggregations(&request)?.map(|wanted| wanted.to_string()),
+            aggregations: aggregations(&request, &names)?.map(|wanted| wanted.to_string()),
             timeout_ms: self.options.timeout_ms,
             now_ms,
             with_records: true,
             with_base64: request.base64,
             query,
         };
-        self.check_terms(&topic, &request.terms).await?;
+        self.check_terms(&topic, &request.terms, &names).await?;
         let HitPage { found: mut gathered, .. } = self.page(&topic, &shards).await.map_err(api_error)?;
         check_base64(request.base64, gathered.hits.iter().map(|hit| &hit.record))?;
+        names.problem().into_iter().for_each(|problem| gathered.add_problem(problem));
         let merged = gathered.aggregations.take();
         let counted = match &shards.aggregations {
             None => None,
@@ -147,18 +154,25 @@ impl Search {
     }
 
     /// Rejects term counts on fields that contain only full text, which cannot be aggregated.
-    async fn check_terms(&self, topic: &TopicInfo, fields: &[String]) -> Result<(), ApiError> {
+    async fn check_terms(
+        &self,
+        topic: &TopicInfo,
+        fields: &[String],
+        names: &FieldNames,
+    ) -> Result<(), ApiError> {
         if fields.is_empty() {
             return Ok(());
         }
         // If the fields are unavailable, the search itself reports the problem.
         let paths = self.fields_of(topic).await.unwrap_or_default();
         for field in fields {
-            let column = column(field).map_err(|message| bad("bad_field", message))?;
+            let column = column(field, names).map_err(|message| bad("bad_field", message))?;
             let path = column.strip_prefix(EXACT).and_then(|path| path.strip_prefix('.'));
             if path.and_then(|path| paths.get(path)) == Some(&kinds::TEXT) {
                 let message =
                     format!("{field} contains only full text, but terms are counted on keyword values");
+                // The setting has JSON names.
+                let field = names.first_path_of(field);
                 return Err(bad("bad_field", message).hint(format!(
                     "the topic setting search.schema={field}:keyword indexes each value as a keyword"
                 )));
@@ -354,11 +368,11 @@ fn cursor(text: &str, order: HitOrder) -> Result<Rank, ApiError> {
 }
 
 /// Returns the column that a field is aggregated on.
-pub(crate) fn column(name: &str) -> Result<String, String> {
+pub(crate) fn column(name: &str, names: &FieldNames) -> Result<String, String> {
     match QueryTarget::of(name) {
         QueryTarget::Timestamp => Ok(TIMESTAMP.to_owned()),
         QueryTarget::Partition => Ok(PARTITION.to_owned()),
-        QueryTarget::Json(path) => Ok(format!("{EXACT}.{VALUE_ROOT}.{path}")),
+        QueryTarget::Json(path) => Ok(format!("{EXACT}.{VALUE_ROOT}.{}", names.first_path_of(&path))),
         QueryTarget::Header(header) => Ok(format!("{EXACT}.{HEADERS_ROOT}.{header}")),
         QueryTarget::Any | QueryTarget::Key | QueryTarget::Value | QueryTarget::Offset => {
             Err(format!("cannot aggregate on {name:?}: use a JSON field, a header, timestamp or partition"))
@@ -366,7 +380,7 @@ pub(crate) fn column(name: &str) -> Result<String, String> {
     }
 }
 
-fn aggregations(request: &SearchRequest) -> Result<Option<Value>, ApiError> {
+fn aggregations(request: &SearchRequest, names: &FieldNames) -> Result<Option<Value>, ApiError> {
     let mut wanted = serde_json::Map::new();
     if let Some(interval) = &request.histogram {
         let usable = time::interval(interval).filter(|span| *span > 0);
@@ -397,7 +411,7 @@ fn aggregations(request: &SearchRequest) -> Result<Option<Value>, ApiError> {
         ));
     }
     for (index, field) in request.terms.iter().enumerate() {
-        let field = column(field).map_err(|message| bad("bad_field", message))?;
+        let field = column(field, names).map_err(|message| bad("bad_field", message))?;
         wanted.insert(format!("terms{index}"), json!({"terms": {"field": field, "size": size}}));
     }
     Ok((!wanted.is_empty()).then_some(Value::Object(wanted)))
@@ -450,7 +464,7 @@ impl Search {
     ///
     /// # Errors
     /// The topic does not exist, or the query is invalid.
-    pub fn matcher(&self, topic: &str, query: &str) -> Result<RecordMatcher, ApiError> {
-        RecordMatcher::new(query, &self.find(topic)?.schema)
+    pub fn matcher(&self, topic: &str, query: &str, names: &FieldNames) -> Result<RecordMatcher, ApiError> {
+        RecordMatcher::new(query, &self.find(topic)?.schema, names)
     }
 }

@@ -46,7 +46,7 @@ pub struct Search {
     pub(crate) engine: Option<Arc<Engine>>,
     pub(crate) options: SearchOptions,
     queries: ThreadGroup,
-    reads: ThreadGroup,
+    pub(crate) reads: ThreadGroup,
     /// Charged for the records that this handle returns.
     memory: MemoryLease,
     peer_memory: Arc<ResponseMemory>,
@@ -333,7 +333,7 @@ impl Search {
         Err(problem)
     }
 
-    fn fields_here(&self, topic: &str) -> Result<Paths, ShardError> {
+    pub(crate) fn fields_here(&self, topic: &str) -> Result<Paths, ShardError> {
         let known = self.engine.as_ref().zip(TopicId::from_hex(topic));
         let known = known.and_then(|(engine, id)| engine.shared.topic(&id)?.snapshot);
         known

@@ -130,6 +130,16 @@ pub trait SearchHost: Send + Sync + 'static {
     /// The schema registry is unavailable.
     fn schema(&self, topic: &TopicId, schema: SchemaName) -> Result<Option<Arc<ParsedSchema>>, String>;
 
+    /// Returns the Protobuf schemas that are registered for the values of a topic, the newest first. Unless they
+    /// `must_be_recent`, those that other nodes have just registered may be missing. The error is a message.
+    fn protobuf_schemas(
+        &self,
+        _topic: &str,
+        _must_be_recent: bool,
+    ) -> BoxFuture<Result<Vec<Arc<ParsedSchema>>, String>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
     /// Returns whether [`SearchHost::schema`] is limited to the topic's own subjects. All readers of a topic share its index,
     /// so where ACLs are enforced it must not contain the fields of other schemas.
     fn restricts_schemas(&self) -> bool {

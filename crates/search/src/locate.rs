@@ -8,6 +8,7 @@ use chronik_http::{ApiError, InProgress, Requester};
 
 use crate::api::{LIMIT_MAX, api_error, partitions};
 use crate::bad_request::{bad, parse_query};
+use crate::field_names::FieldNames;
 use crate::gather::Search;
 use crate::problem::ProblemKind;
 use crate::shard::{HitOrder, Rank, ShardRequest};
@@ -18,6 +19,8 @@ use crate::time;
 pub struct LocateRequest {
     /// The query. If it is empty, every record matches.
     pub query: String,
+    /// The paths of its fields, from [`Search::resolve_names`].
+    pub names: FieldNames,
     /// The partitions to search; all of them if empty.
     pub partitions: Vec<u32>,
     /// The earliest record time, in milliseconds since the Unix epoch (inclusive).
@@ -117,6 +120,7 @@ impl Search {
             partition,
             offset,
         });
+        let names = self.fit_to_index(&topic, request.names.clone()).await;
         let shards = ShardRequest {
             partitions: partitions(&topic, &request.partitions)?,
             time: (request.since.map(time::clamp), request.until.map(time::clamp)),
@@ -125,7 +129,7 @@ impl Search {
             limit: limit + 1,
             after: after.map(signed),
             with_records: false,
-            ..self.plain(&topic.id, parse_query(&request.query)?.without_scores())
+            ..self.plain(&topic.id, names.apply(parse_query(&request.query)?.without_scores()))
         };
         let found = self.gather(&topic, &shards).await.map_err(api_error)?;
         let ranks = found.hits.iter().take(limit).map(|hit| signed(hit.rank));

@@ -9,6 +9,7 @@ use chronik_records::Record;
 
 use crate::bad_request::{bad, parse_query};
 use crate::content::{self, FieldValue, RecordPiece, TypedParts};
+use crate::field_names::FieldNames;
 use crate::fields::{VALUE_ROOT, key_text, lower_cases, lowercase, split_words};
 use crate::query::{
     Ast, CompileError, QueryTarget, RangeCondition, TermRange, TextPattern, WordCondition, attribute_range,
@@ -80,14 +81,15 @@ enum ContentTest {
 }
 
 impl RecordMatcher {
-    /// Compiles a query, given the topic setting `search.schema`. `now` in the query is the current time.
+    /// Compiles a query, given the topic setting `search.schema` and the paths of its fields. `now` in the query is the
+    /// current time.
     ///
     /// # Errors
     /// `bad_query`, with the position of a syntax error and a remedy.
-    pub fn new(query: &str, search_schema: &str) -> Result<Self, ApiError> {
+    pub fn new(query: &str, search_schema: &str, names: &FieldNames) -> Result<Self, ApiError> {
         // The setting was validated when it was set.
         let schema = SearchSchema::parse(search_schema).unwrap_or_default();
-        Self::of(&parse_query(query)?, schema, now_ms())
+        Self::of(&names.apply(parse_query(query)?), schema, now_ms())
     }
 
     pub(crate) fn of(query: &Ast, schema: SearchSchema, now_ms: i64) -> Result<Self, ApiError> {

@@ -22,6 +22,8 @@ const SCHEMA: &str = "search.schema";
 
 /// How long search waits for the schema registry.
 const SCHEMA_WAIT: Duration = Duration::from_secs(1);
+/// The same for a query that needs recent schemas. It leaves the registry time to fall back to its cached state.
+const RECENT_SCHEMAS_WAIT: Duration = Duration::from_secs(3);
 
 /// The broker, as used by search.
 struct BrokerHost {
@@ -101,6 +103,19 @@ impl SearchHost for BrokerHost {
         };
         let found = self.runtime.block_on(found);
         found.unwrap_or_else(|_| Err(format!("the schema registry did not respond within {SCHEMA_WAIT:?}")))
+    }
+
+    fn protobuf_schemas(
+        &self,
+        topic: &str,
+        must_be_recent: bool,
+    ) -> BoxFuture<Result<Vec<Arc<ParsedSchema>>, String>> {
+        let (registry, topic) = (self.schemas.clone(), topic.to_owned());
+        Box::pin(async move {
+            let wait = if must_be_recent { RECENT_SCHEMAS_WAIT } else { SCHEMA_WAIT };
+            let found = tokio::time::timeout(wait, registry.protobuf_schemas(&topic, must_be_recent)).await;
+            found.unwrap_or_else(|_| Err(format!("the schema registry did not respond within {wait:?}")))
+        })
     }
 
     fn restricts_schemas(&self) -> bool {

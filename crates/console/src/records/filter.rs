@@ -97,11 +97,11 @@ impl RecordFilter {
     pub(super) fn of(console: &Console, topic: &str, form: &Form) -> Result<Self, ApiError> {
         // Untrimmed, so that the position of a syntax error is that in the query box.
         let mut query = form.text("q").and(form.raw("q")).unwrap_or_default().to_owned();
-        let mut matcher = console.search.matcher(topic, &query)?;
+        let mut matcher = console.search.matcher(topic, &query, &Default::default())?;
         if let Some(key) = form.raw("key").filter(|key| !key.is_empty()) {
             let key = format!("key:\"{}\"", key.replace('\\', "\\\\").replace('"', "\\\""));
             query = if query.is_empty() { key } else { format!("({query}) AND {key}") };
-            matcher = console.search.matcher(topic, &query)?;
+            matcher = console.search.matcher(topic, &query, &Default::default())?;
         }
         let formats = RecordFormats::of(topic, form)?;
         Ok(Self { query, matcher, formats, text: form.raw("text").unwrap_or_default().to_owned() })

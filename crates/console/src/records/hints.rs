@@ -70,7 +70,8 @@ pub(super) async fn for_no_matches(
         let letters = |name: &str| name.replace('_', "").to_lowercase();
         fields.iter().copied().find(|field| letters(field) == letters(name)).unwrap_or(name).to_owned()
     });
-    let is_usable = suggestion != typed && access.console.search.matcher(access.topic, &suggestion).is_ok();
+    let is_usable = suggestion != typed
+        && access.console.search.matcher(access.topic, &suggestion, &Default::default()).is_ok();
     let widened = with_wildcards(typed).filter(|_| !is_usable && named.is_empty());
     let link =
         |query: &str| QueryLink::first_page(form).without(|name, _| name == "q").with("q", query).href();

@@ -7,6 +7,7 @@ use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResult
 
 use super::rejection::EsRejection;
 use crate::collect::{parse_rank, rank_text};
+use crate::field_names::FieldNames;
 use crate::gather::{Gathered, Search};
 use crate::host::TopicInfo;
 use crate::problem::Problem;
@@ -79,6 +80,7 @@ impl Search {
         let mut counts = Gathered::default();
         // If a topic has more hits than it returned, later hits of other topics must wait for the next page.
         let mut upto: Option<Rank> = None;
+        let names = FieldNames::of([&request.query], []);
         for (index, topic) in topics.iter().enumerate() {
             all.partitions.0 += topic.replicas.len();
             let left = timeout.saturating_sub(began.elapsed());
@@ -86,7 +88,10 @@ impl Search {
                 counts.add_problem(Problem::timed_out(request.timeout_ms));
                 continue;
             }
+            let names = self.indexed_names(topic, names.clone()).await;
+            names.problem().into_iter().for_each(|problem| counts.add_problem(problem));
             let one = ShardRequest {
+                query: names.apply(request.query.clone()),
                 topic: topic.id.to_hex(),
                 partitions: (0..i32::try_from(topic.replicas.len()).unwrap_or(i32::MAX)).collect(),
                 after: after.map(|place| place.rank_in(topic)),

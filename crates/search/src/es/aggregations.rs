@@ -12,7 +12,8 @@ use super::query::{Queries, QueryBudget, target, zone};
 use super::results::{AggregationKind, AggregationPlan, BucketDateFormat};
 use crate::api::column;
 use crate::execute::BUCKETS_MAX;
-use crate::fields::EXACT;
+use crate::field_names::FieldNames;
+use crate::fields::{EXACT, VALUE_ROOT};
 use crate::query::{Ast, QueryTarget};
 use crate::time::{self, Zone};
 
@@ -33,6 +34,47 @@ const KINDS: &str = "terms, date_histogram, histogram, range, filter, filters, m
 pub(crate) struct AggregationLevel {
     pub(crate) request: Map<String, Value>,
     pub(crate) plans: BTreeMap<String, AggregationPlan>,
+}
+
+impl AggregationLevel {
+    /// Returns the fields of the value that are aggregated, at any depth.
+    pub(crate) fn fields(&self) -> Vec<&str> {
+        let (mut fields, mut plans) = (Vec::new(), Vec::from_iter(self.plans.values()));
+        while let Some(plan) = plans.pop() {
+            fields.extend(value_field(plan));
+            plans.extend(plan.inner.values());
+        }
+        fields
+    }
+
+    /// Replaces the fields with their paths.
+    pub(crate) fn rename(&mut self, names: &FieldNames) {
+        rename(&mut self.request, &mut self.plans, names);
+    }
+}
+
+fn value_field(plan: &AggregationPlan) -> Option<&str> {
+    plan.path.as_deref()?.strip_prefix(VALUE_ROOT)?.strip_prefix('.')
+}
+
+fn rename(
+    request: &mut Map<String, Value>,
+    plans: &mut BTreeMap<String, AggregationPlan>,
+    names: &FieldNames,
+) {
+    for (name, plan) in plans {
+        let Some(request) = request.get_mut(name) else { continue };
+        if let Some(path) =
+            value_field(plan).map(|field| format!("{VALUE_ROOT}.{}", names.first_path_of(field)))
+            && let Some(column) = request.get_mut(&plan.name).and_then(|options| options.get_mut("field"))
+        {
+            *column = format!("{EXACT}.{path}").into();
+            plan.path = Some(path);
+        }
+        if let Some(Value::Object(inner)) = request.get_mut("aggs") {
+            rename(inner, &mut plan.inner, names);
+        }
+    }
 }
 
 /// The aggregations of a search.
@@ -208,7 +250,7 @@ fn one(
     let at = options.at("field");
     let name = options.required_text("field")?;
     let field = target(&name, &at)?;
-    let column = column(&name).map_err(|problem| EsError::new(&at, problem))?;
+    let column = column(&name, &FieldNames::default()).map_err(|problem| EsError::new(&at, problem))?;
     let mut request = Map::from_iter([("field".to_owned(), json!(column))]);
     let is_time = field == QueryTarget::Timestamp;
     let kind = match kind {

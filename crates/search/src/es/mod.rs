@@ -22,6 +22,7 @@ mod simple;
 mod wildcard;
 
 pub(crate) use body::Body;
+pub use name_pattern::matches as matches_name_pattern;
 #[cfg(test)]
 pub(crate) use object::parameters;
 #[cfg(test)]

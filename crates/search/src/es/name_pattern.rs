@@ -5,7 +5,7 @@
 pub(crate) const NAMES_MAX: usize = 1024;
 
 /// Returns whether a string matches a pattern, in which `*` matches any text.
-pub(crate) fn matches(pattern: &str, text: &str) -> bool {
+pub fn matches(pattern: &str, text: &str) -> bool {
     let mut parts = pattern.split('*');
     let first = parts.next().unwrap_or_default();
     let Some(mut rest) = text.strip_prefix(first) else { return false };

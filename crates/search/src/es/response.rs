@@ -17,6 +17,7 @@ use super::rejection::EsRejection;
 use super::results;
 use super::show::{HitProjection, SourceFilter};
 use crate::document::Paths;
+use crate::field_names::FieldNames;
 use crate::gather::Search;
 use crate::host::TopicInfo;
 use crate::model::Record;
@@ -60,7 +61,11 @@ impl Search {
         self.settle(&topics, &mut body.aggregations).await?;
         let order = body.sort.as_ref().map_or(HitOrder::Score, |sort| sort.order);
         let query = std::mem::replace(&mut body.query, Ast::All);
-        let terms = body.shown.highlight.as_ref().map(|_| HighlightTerms::of(&query));
+        let mut terms = None;
+        if body.shown.highlight.is_some() {
+            let names = self.names_in_all(&topics, FieldNames::of([&query], [])).await;
+            terms = Some(HighlightTerms::of(&names.apply(query.clone())));
+        }
         let request = self.request_of(&body, order, query);
         let after = after(&body)?;
         let mut found = self.window(&topics, &request, &body, after).await?;
@@ -151,7 +156,15 @@ impl Search {
         Ok(json!({"count": found.count, "_shards": shards(&found)}))
     }
 
-    /// Validates the aggregations against the known fields of the topics.
+    /// Adds the JSON names that the fields have in any of the topics.
+    async fn names_in_all(&self, topics: &[TopicInfo], mut names: FieldNames) -> FieldNames {
+        for topic in topics {
+            names = self.with_json_names(topic, names).await;
+        }
+        names
+    }
+
+    /// Resolves the fields of the aggregations, and validates them against the known fields of the topics.
     async fn settle(&self, topics: &[TopicInfo], aggregations: &mut Aggregations) -> Result<(), EsRejection> {
         let levels =
             || std::iter::once(&aggregations.all).chain(aggregations.filtered.iter().map(|one| &one.level));
@@ -164,9 +177,16 @@ impl Search {
             let known = self.fields_of(topic).await.unwrap_or_default();
             known.into_iter().for_each(|(path, bits)| *paths.entry(path).or_insert(0) |= bits);
         }
-        results::settle(&mut aggregations.all.plans, &paths)?;
-        for filtered in &mut aggregations.filtered {
-            results::settle(&mut filtered.level.plans, &paths)?;
+        let fields = FieldNames::of([], levels().flat_map(AggregationLevel::fields));
+        let mut names = self.names_in_all(topics, fields).await;
+        names.fit_to_index(&paths);
+        if let Some(warning) = names.warning.take() {
+            return Err(EsRejection::of_search(ShardError::NotReady(warning)));
+        }
+        let filtered = aggregations.filtered.iter_mut().map(|one| &mut one.level);
+        for level in std::iter::once(&mut aggregations.all).chain(filtered) {
+            level.rename(&names);
+            results::settle(&mut level.plans, &paths)?;
         }
         Ok(())
     }

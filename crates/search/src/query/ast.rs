@@ -197,6 +197,46 @@ impl Ast {
         }
     }
 
+    /// Passes the name of each clause's JSON field to `visit`.
+    pub(crate) fn each_field(&self, visit: &mut dyn FnMut(&str)) {
+        match self {
+            Ast::Bool(Clauses { must, should, must_not, .. }) => {
+                must.iter().chain(should).chain(must_not).for_each(|ast| ast.each_field(visit));
+            }
+            Ast::Boost(ast, _) | Ast::Constant(ast, _) => ast.each_field(visit),
+            clause => clause.find(&|_, _| true).and_then(QueryTarget::json_field).into_iter().for_each(visit),
+        }
+    }
+
+    /// Makes each clause on a JSON field match in any of the fields that `fields_of` returns for its name.
+    pub(crate) fn with_fields(mut self, fields_of: &dyn Fn(&str) -> Vec<String>) -> Ast {
+        let Some(name) = self.field_mut() else { return self.map(&|ast| ast.with_fields(fields_of)) };
+        let in_field = |mut clause: Ast, field: String| {
+            clause.field_mut().into_iter().for_each(|name| name.clone_from(&field));
+            clause
+        };
+        match <[String; 1]>::try_from(fields_of(name)) {
+            Ok([only]) => in_field(self, only),
+            Err(fields) => {
+                Ast::any_of(fields.into_iter().map(|field| in_field(self.clone(), field)).collect())
+            }
+        }
+    }
+
+    /// Returns the name of a clause's JSON field.
+    fn field_mut(&mut self) -> Option<&mut String> {
+        match self {
+            Ast::Word(QueryTarget::Json(name), _)
+            | Ast::Phrase(QueryTarget::Json(name), ..)
+            | Ast::Prefix(QueryTarget::Json(name), _)
+            | Ast::Fuzzy(QueryTarget::Json(name), ..)
+            | Ast::Range(QueryTarget::Json(name), ..)
+            | Ast::Pattern(QueryTarget::Json(name), _)
+            | Ast::Exists(QueryTarget::Json(name)) => Some(name),
+            _ => None,
+        }
+    }
+
     /// Removes the clauses that only affect the score, for searches that are not sorted by score.
     pub(crate) fn without_scores(self) -> Ast {
         match self {

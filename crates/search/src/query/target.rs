@@ -35,6 +35,11 @@ impl QueryTarget {
         }
     }
 
+    /// Returns the name of a JSON field.
+    pub(crate) fn json_field(&self) -> Option<&str> {
+        if let QueryTarget::Json(name) = self { Some(name) } else { None }
+    }
+
     /// Returns whether this is the timestamp, the partition or the offset.
     pub(crate) fn is_attribute(&self) -> bool {
         matches!(self, QueryTarget::Timestamp | QueryTarget::Partition | QueryTarget::Offset)

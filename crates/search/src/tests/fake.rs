@@ -339,6 +339,11 @@ impl SearchHost for Fake {
             .ok_or_else(|| "the registry does not respond".to_owned())
     }
 
+    fn protobuf_schemas(&self, _: &str, _: bool) -> BoxFuture<Result<Vec<Arc<ParsedSchema>>, String>> {
+        let all = self.schemas.lock().as_ref().map(|known| known.values().cloned().collect());
+        Box::pin(std::future::ready(all.ok_or_else(|| "the registry does not respond".to_owned())))
+    }
+
     fn call(&self, node: NodeId, payload: Bytes, _: Duration) -> BoxFuture<Result<Bytes, String>> {
         match self.others.lock().get(&node).and_then(Weak::upgrade) {
             Some(other) if self.has_earlier_peers.load(Ordering::SeqCst) => Box::pin(async move {

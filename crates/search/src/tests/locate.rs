@@ -32,6 +32,7 @@ async fn the_two_directions_mirror_each_other() {
     for newest_first in [false, true] {
         let (partitions, since, until) = (vec![0, 2], Some(2), Some(8));
         let mut request = LocateRequest {
+            names: Default::default(),
             query: "x".to_owned(),
             partitions,
             since,

@@ -6,6 +6,7 @@ use chronik_schemas::{ParsedSchema, SchemaType, frame};
 
 use super::model::seeds;
 use super::*;
+use crate::FieldNames;
 use crate::{Coverage, LocateRequest, RecordMatcher, SearchHost, TypedParts, searchable_value};
 
 const AVRO: &str = r#"{"type": "record", "name": "R", "fields": [{"name": "a", "type": ["null", "int", "long", "string"]},
@@ -196,8 +197,10 @@ async fn the_matcher_agrees_with_the_index() {
         let mut selective = 0;
         for _ in 0..400 {
             let query = clause(&mut random, 0);
-            let matcher =
-                node.search.matcher("logs", &query).unwrap_or_else(|error| panic!("{query}: {error:?}"));
+            let matcher = node
+                .search
+                .matcher("logs", &query, &FieldNames::default())
+                .unwrap_or_else(|error| panic!("{query}: {error:?}"));
             let request = LocateRequest { query, limit: 1000, ..LocateRequest::default() };
             let located = node.search.positions("logs", &request).await.unwrap();
             if matches!(located.coverage[&0], Coverage::Unavailable(_)) {
@@ -219,13 +222,13 @@ async fn the_matcher_rejects_what_the_index_rejects() {
     node.find("").await;
     let long = format!("n:>1.{}", "1".repeat(1000));
     for text in ["level:(a OR", "offset:x", "timestamp:>soon", "partition:1*", "value:[1 TO 2]", &long] {
-        let error = node.search.matcher("logs", text).unwrap_err();
+        let error = node.search.matcher("logs", text, &FieldNames::default()).unwrap_err();
         assert_eq!(error.body().code, "bad_query", "{text}");
         assert_eq!(node.search.search("logs", query(text)).await.unwrap_err(), error, "{text}");
     }
-    assert!(RecordMatcher::new(&format!("\"{}\"", "a ".repeat(257)), "").is_err());
-    assert!(RecordMatcher::new(" * ", "").unwrap().matches_all());
-    assert!(!RecordMatcher::new("a", "").unwrap().matches_all());
+    assert!(RecordMatcher::new(&format!("\"{}\"", "a ".repeat(257)), "", &FieldNames::default()).is_err());
+    assert!(RecordMatcher::new(" * ", "", &FieldNames::default()).unwrap().matches_all());
+    assert!(!RecordMatcher::new("a", "", &FieldNames::default()).unwrap().matches_all());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -246,7 +249,10 @@ async fn a_scan_finds_what_is_beyond_the_limits_of_the_index() {
     let node = Node::start(&fake);
     node.find("").await;
     let scanned = |text: &str| -> Vec<i64> {
-        scan(&fake, &avro, &node.search.matcher("logs", text).unwrap()).into_iter().map(|at| at.1).collect()
+        scan(&fake, &avro, &node.search.matcher("logs", text, &FieldNames::default()).unwrap())
+            .into_iter()
+            .map(|at| at.1)
+            .collect()
     };
     let locate = async |text: &str| {
         let request = LocateRequest { query: text.to_owned(), limit: 10, ..LocateRequest::default() };
@@ -296,7 +302,11 @@ async fn a_scan_finds_what_is_beyond_the_limits_of_the_index() {
     let records = Batches::new(&read.bytes).flatten().next().unwrap().records(usize::MAX).unwrap();
     let record = records.iter().flatten().next().unwrap();
     for (text, is_match) in [("a:*", false), ("deep", true)] {
-        let result = RecordMatcher::new(text, "").unwrap().evaluate(1, &record, TypedParts::default());
+        let result = RecordMatcher::new(text, "", &FieldNames::default()).unwrap().evaluate(
+            1,
+            &record,
+            TypedParts::default(),
+        );
         assert_eq!((result.is_match, result.is_partial), (is_match, !is_match), "{text}");
     }
 }

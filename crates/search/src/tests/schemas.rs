@@ -129,3 +129,101 @@ async fn a_schema_may_be_named_in_a_header() {
     assert_eq!(node.until(&query("city:oslo"), |response| response.count == 1).await.count, 1);
     assert_eq!(node.run_search(query("n:7")).await.hits[0].record.value, json!({"city": "Oslo", "n": 7}));
 }
+
+const WEATHER: &str = r#"syntax = "proto3"; import "google/protobuf/struct.proto";
+    message Weather { sint32 temp_min = 1; string sky_text = 2; repeated Site near_sites = 3;
+        map<string, Site> by_name = 4; int32 wind_speed = 5 [json_name = "wind"]; google.protobuf.Struct raw_data = 6; }
+    message Site { string zip_code = 1; }"#;
+
+/// Returns a topic with two Protobuf values.
+fn with_weather() -> Arc<Fake> {
+    let (fake, weather) = (Fake::new(1, ""), parsed(SchemaType::Protobuf, WEATHER));
+    register(&fake, 1, &weather);
+    let cold = json!({"temp_min": -3, "sky_text": "light snow", "near_sites": [{"zip_code": "n1"}], "wind": 9,
+        "by_name": {"old_town": {"zip_code": "o1"}}, "raw_data": {"dew_point": 1}});
+    for value in [cold, json!({"temp_min": 4, "sky_text": "sun"})] {
+        fake.add_bytes("k", &frame(1, &weather.encode(&value).unwrap()));
+    }
+    fake
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn protobuf_fields_are_found_by_both_names() {
+    let node = Node::start(&with_weather());
+    for text in [
+        "temp_min:<0",
+        "tempMin:<0",
+        "value.temp_min:\\-3",
+        "-temp_min:4",
+        "near_sites.zip_code:n1",
+        "nearSites.zip_code:n*",
+        "near_sites:*",
+        "by_name.old_town.zip_code:o1",
+        "raw_data.dew_point:1",
+        "wind_speed:9",
+        "sky_text:*now",
+    ] {
+        assert_eq!(node.find(text).await, [(0, 0)], "{text}");
+    }
+    // The keys of maps and structs are data.
+    assert_eq!(node.find("by_name.oldTown.zip_code:o1 OR raw_data.dewPoint:1").await, []);
+    let request =
+        SearchRequest { terms: vec!["temp_min".to_owned()], highlight: true, ..query("sky_text:snow") };
+    let found = node.run_search(request).await;
+    assert_eq!(found.terms["temp_min"].values[0].value, -3);
+    assert_eq!(found.hits[0].highlights["skyText"], ["light <em>snow</em>"]);
+
+    let coldest = json!({"coldest": {"min": {"field": "temp_min"}}});
+    let body = json!({"query": {"match": {"sky_text": "snow"}}, "highlight": {"fields": {"*": {}}}, "aggs": {
+        "sites": {"terms": {"field": "near_sites.zip_code.keyword"}, "aggs": coldest},
+        "windy": {"filter": {"term": {"wind_speed": 9}}, "aggs": coldest}}});
+    let found = node.search.es_search("logs", &body, &json!({})).await.map_err(|it| it.reason).unwrap();
+    assert_eq!(found["hits"]["hits"][0]["highlight"]["skyText"][0], "light <em>snow</em>");
+    for bucket in [&found["aggregations"]["sites"]["buckets"][0], &found["aggregations"]["windy"]] {
+        assert_eq!(bucket["coldest"]["value"].as_f64(), Some(-3.0), "{found}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_declared_name_also_finds_plain_json_with_that_name() {
+    let fake = with_weather();
+    fake.add_bytes("k", br#"{"temp_min": -8}"#);
+    let node = Node::start(&fake);
+    assert_eq!(node.find("temp_min:<0").await, [(0, 0), (0, 2)]);
+    assert_eq!(node.find("tempMin:<0").await, [(0, 0)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_declared_name_is_exact_in_an_index_with_too_many_fields() {
+    let fake = with_weather();
+    let wide = Value::from_iter((0..300).map(|at| (format!("f{at}"), "sun")));
+    fake.add_bytes("k", wide.to_string().as_bytes());
+    let node = Node::start(&fake);
+    assert_eq!(node.find("").await.len(), 3);
+    assert_eq!(node.find("sky_text:sun").await, [(0, 1)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_formats_have_only_their_own_names() {
+    let fake = Fake::new(1, "");
+    let avro = r#"{"type": "record", "name": "O", "fields": [{"name": "order_id", "type": "long"}]}"#;
+    let avro = parsed(SchemaType::Avro, avro);
+    register(&fake, 1, &avro);
+    fake.add_bytes("a", &frame(1, &avro.encode(&json!({"order_id": 7})).unwrap()));
+    fake.add_bytes("b", br#"{"order_id": 7}"#);
+    fake.add_bytes("c", br#"{"orderId": 7}"#);
+    let node = Node::start(&fake);
+    assert_eq!(node.find("order_id:7").await, [(0, 0), (0, 1)]);
+    assert_eq!(node.find("orderId:7").await, [(0, 2)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_the_registry_a_declared_name_gives_a_partial_result() {
+    let fake = with_weather();
+    let node = Node::start(&fake);
+    assert_eq!(node.find("temp_min:<0").await, [(0, 0)]);
+    *fake.schemas.lock() = None;
+    assert!(!node.run_search(query("tempMin:<0")).await.partial);
+    let found = node.run_search(query("temp_min:<0")).await;
+    assert!(found.partial && found.problems[0].contains("declared Protobuf names"), "{found:?}");
+}
