@@ -655,6 +655,12 @@ node_settings! {
     /// Size of all registered schema versions at which the schema registry rejects new ones. Every node keeps them in
     /// memory. Soft-deleted versions count until they are deleted permanently.
     schema_registry_max_bytes: usize = "schema.registry.max.bytes", ValueType::Long { min: 1 << 10, max: 1 << 40 }, Bytes, Some("256MiB"), AtStart, Http;
+    /// Protobuf descriptor sets, from `protoc --include_imports --descriptor_set_out` or `buf build`, for the console.
+    console_protobuf_files: Vec<String> = "console.protobuf.files", ValueType::List(&[]), None, Some(""), AtStart, Http;
+    /// The message types of values, such as `orders=shop.Order,audit-*=shop.Event`. The first match applies.
+    console_protobuf_values: Vec<String> = "console.protobuf.values", ValueType::List(&[]), None, Some(""), AtStart, Http;
+    /// The message types of keys, like `console.protobuf.values`.
+    console_protobuf_keys: Vec<String> = "console.protobuf.keys", ValueType::List(&[]), None, Some(""), AtStart, Http;
 
     /// The maximum number of per-partition (or per-partition and follower) series for each metric. Beyond it, the
     /// series with the largest lag are kept. 0 omits them all; their totals are still exported.

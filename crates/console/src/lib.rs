@@ -24,6 +24,7 @@ mod overview;
 mod page;
 mod paging;
 mod path_name;
+mod protobuf_topics;
 mod quotas;
 mod reassignments;
 mod records;
@@ -50,6 +51,7 @@ use crate::operations::page;
 use crate::state::{Console, SharedConsole};
 
 pub use backend::ConsoleBackend;
+pub use protobuf_topics::ProtobufTopics;
 pub use reports::handle_peer_call;
 pub use samples::{LAG_INTERVAL, LedTopic, MetricsHistory, MetricsSample, SAMPLE_INTERVAL};
 pub use session::{LOGIN_PATH, SSO_CALLBACK_PATH};
@@ -65,6 +67,7 @@ pub fn routes(
     history: Arc<MetricsHistory>,
     registry: Arc<Registry>,
     search: Arc<Search>,
+    protobuf: Arc<ProtobufTopics>,
 ) -> Routes {
     // Browsers are redirected from `/` to the first page.
     let routes = overview::add(Routes::new("console", "Web console"))
@@ -95,6 +98,7 @@ pub fn routes(
         history,
         registry,
         search,
+        protobuf,
         surveys: Default::default(),
     }))
 }

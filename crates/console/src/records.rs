@@ -4,7 +4,9 @@
 //! index (`index`) and from scans of what that does not cover (`reader`). All progress is in the page's links (`query`,
 //! `cursor`), so any node can continue a search, with or without the script.
 
+mod csv_rows;
 mod cursor;
+mod export;
 mod files;
 mod filter;
 mod find;
@@ -14,6 +16,7 @@ mod index;
 mod internal;
 mod live;
 mod merge;
+mod packed;
 mod page_record;
 mod problems;
 mod query;
@@ -63,6 +66,7 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
         .add(route("/console/topics/{topic}/records", "console_records"), show)
         .add(route("/console/topics/{topic}/records/{partition}/{offset}", "console_record"), record::show)
         .add(route("/console/topics/{topic}/records/file", "console_records_file"), files::send)
+        .add(route("/console/topics/{topic}/records/export", "console_records_export"), export::send)
         .add(route("/console/topics/{topic}/live", "console_live_records"), live::follow)
 }
 
@@ -82,6 +86,7 @@ async fn show(
         )));
     }
     let parsed = RecordFilter::of(&console, &topic, &form)
+        .await
         .and_then(|filter| Ok((Arc::new(filter), RecordQuery::of(&form, partition_count)?)));
     let (status, results) = match parsed {
         Ok((filter, query)) => {
@@ -116,12 +121,13 @@ async fn show(
             (error.status(), html! { (page::error(&body.message)) p.hint { (page::prose(&body.hint)) } })
         }
     };
-    let body = html! { (tabs(&requester, &topic, "/records")) (query_form(&topic, &form, status.is_success())) (results) };
+    let formats = RecordFormats::of(&console.protobuf, &topic, &form).unwrap_or_default();
+    let body = html! { (tabs(&requester, &topic, "/records")) (query_form(&topic, &form, &formats, status.is_success())) (results) };
     let page = ConsolePage::new(&requester, MenuSection::Topics, format!("Records of {topic}"), body);
     Ok((status, page).into_response())
 }
 
-fn query_form(topic: &str, form: &Form, is_valid: bool) -> Html {
+fn query_form(topic: &str, form: &Form, formats: &RecordFormats, is_valid: bool) -> Html {
     let starts = [("newest", "newest"), ("oldest", "oldest"), ("time", "a time"), ("offset", "an offset")];
     let limit = form.number("limit").ok().flatten().unwrap_or(RECORDS).clamp(1, RECORDS_MAX);
     let limits = std::collections::BTreeSet::from([RECORDS, 100, RECORDS_MAX, limit]);
@@ -155,7 +161,7 @@ fn query_form(topic: &str, form: &Form, is_valid: bool) -> Html {
             @if is_valid {
                 button.quiet type="button" hidden data-live={ "/console/topics/" (topic) "/live" } { "Follow live" }
             }
-            (RecordFormats::of(topic, form).unwrap_or_default().menus())
+            (formats.menus())
         }
         details.record-syntax {
             summary { "Query syntax" }

@@ -8,6 +8,7 @@ use chronik_search::Search;
 
 use crate::backend::ConsoleBackend;
 use crate::group_survey::{GroupSurvey, SurveyCache};
+use crate::protobuf_topics::ProtobufTopics;
 use crate::samples::MetricsHistory;
 
 /// State shared by all pages.
@@ -16,6 +17,7 @@ pub(crate) struct Console {
     pub(crate) history: Arc<MetricsHistory>,
     pub(crate) registry: Arc<Registry>,
     pub(crate) search: Arc<Search>,
+    pub(crate) protobuf: Arc<ProtobufTopics>,
     pub(crate) surveys: SurveyCache,
 }
 

@@ -7,6 +7,7 @@ use chronik_client::timestamp;
 use chronik_config::{TypedValue, readable_value, typed_value};
 use chronik_http::ApiError;
 use maud::{Html, html};
+use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -137,6 +138,14 @@ pub(crate) enum DisplayFormat {
 pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
     let digit = |four: u8| char::from_digit(u32::from(four), 16).unwrap_or('0');
     bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
+}
+
+/// Returns the shortest number that identifies the value. JSON has no NaN and no infinity, so those become text.
+pub(crate) fn floating_point(number: impl Into<Value> + ToString + Copy) -> Value {
+    match number.into() {
+        Value::Null => number.to_string().replace("inf", "Infinity").into(),
+        finite => finite,
+    }
 }
 
 /// Decodes hexadecimal digits, which may be separated by spaces.

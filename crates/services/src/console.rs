@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chronik_base::{BoxFuture, CallError, NodeId, Transport};
 use chronik_broker::{BESIDE_BROKER, Broker, BrokerPeerHandler, Traffic};
 use chronik_console::{
-    ConsoleBackend, LAG_INTERVAL, LedTopic, MetricsHistory, MetricsSample, SAMPLE_INTERVAL,
+    ConsoleBackend, LAG_INTERVAL, LedTopic, MetricsHistory, MetricsSample, ProtobufTopics, SAMPLE_INTERVAL,
 };
 use chronik_http::{ApiError, Requester, Routes};
 use chronik_schema_registry::Registry;
@@ -185,12 +185,14 @@ pub(crate) fn routes(
     history: &Arc<MetricsHistory>,
     registry: &Arc<Registry>,
     search: &Arc<Search>,
+    protobuf: &Arc<ProtobufTopics>,
 ) -> Routes {
     chronik_console::routes(
         Arc::new(ConsoleNode(broker.clone())),
         history.clone(),
         registry.clone(),
         search.clone(),
+        protobuf.clone(),
     )
 }
 

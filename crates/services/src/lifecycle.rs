@@ -8,6 +8,7 @@ use chronik_auth::Bearers;
 use chronik_base::BoxFuture;
 use chronik_broker::{Broker, BrokerPeerHandler, ClientListener};
 use chronik_config::{ListenerConfig, NodeConfig, Settings};
+use chronik_console::ProtobufTopics;
 use chronik_http::NodeStatus;
 use chronik_metrics::{MetricsPage, Section};
 use chronik_node::{
@@ -65,7 +66,8 @@ impl NodeStarter {
                 self.declared.get_or_init(|| loaded)
             }
         };
-        Ok(Box::new(ServiceSettings { sso, bearer_keys, declared: declared.clone() }))
+        let protobuf = Arc::new(ProtobufTopics::load(config).map_err(StartError::Config)?);
+        Ok(Box::new(ServiceSettings { sso, bearer_keys, declared: declared.clone(), protobuf }))
     }
 }
 
@@ -81,6 +83,7 @@ struct ServiceSettings {
     sso: Option<Arc<SsoService>>,
     bearer_keys: Vec<BearerKeys>,
     declared: Option<Arc<StartupSpec>>,
+    protobuf: Arc<ProtobufTopics>,
 }
 
 impl ConfiguredServices for ServiceSettings {
@@ -107,6 +110,7 @@ impl ConfiguredServices for ServiceSettings {
             search,
             registry,
             history,
+            protobuf: self.protobuf.clone(),
             sso: self.sso.clone().map(|sso| Arc::new(ConsoleSso::new(sso, broker.clone(), sessions.clone()))),
             sessions,
             scram: Arc::default(),

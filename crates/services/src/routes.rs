@@ -7,7 +7,7 @@ use chronik_broker::{Broker, ClientListener};
 use chronik_config::{
     HttpWrites, ListenerConfig, NodeConfig, Protocol, SecurityMode, SettingSource, Settings,
 };
-use chronik_console::MetricsHistory;
+use chronik_console::{MetricsHistory, ProtobufTopics};
 use chronik_http::{Hosts, HttpOptions, NodeStatus, Origins, Router, Writes};
 use chronik_schema_registry::Registry;
 use chronik_search::Search;
@@ -24,6 +24,7 @@ pub(crate) struct HttpServices {
     pub(crate) search: Arc<Search>,
     pub(crate) registry: Arc<Registry>,
     pub(crate) history: Arc<MetricsHistory>,
+    pub(crate) protobuf: Arc<ProtobufTopics>,
     pub(crate) sessions: Arc<HttpSessions>,
     pub(crate) scram: Arc<ScramExchanges>,
     pub(crate) sso: Option<Arc<ConsoleSso>>,
@@ -96,7 +97,7 @@ pub(crate) fn router(services: &HttpServices, status: Arc<dyn NodeStatus>, optio
         crate::access_routes::routes(broker),
         crate::sso::routes(broker, sso.as_ref().map(|sso| &*sso.service)),
         chronik_search::http::routes(search.clone()),
-        crate::console::routes(broker, history, registry, search),
+        crate::console::routes(broker, history, registry, search, &services.protobuf),
     ];
     let broker = broker.clone();
     let producer_id_min = move || broker.quorum().image().colliding_producer_ids().end;

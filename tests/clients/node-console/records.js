@@ -121,7 +121,7 @@ test('a record is copied, downloaded, and sent again by a click', async (context
   const copied = JSON.parse(await page.evaluate(() => navigator.clipboard.readText()))
   assert.deepEqual([copied.topic, copied.value], [topic, value])
   const started = page.waitForEvent('download')
-  await page.getByRole('link', { name: 'CSV' }).click()
+  await page.getByRole('link', { name: 'CSV', exact: true }).click()
   const file = await started
   assert.equal(file.suggestedFilename(), `${topic}.csv`)
   assert.ok(readFileSync(await file.path(), 'utf8').includes(`"'${value.replaceAll('"', '""')}"`))

@@ -1,6 +1,7 @@
 //! The web console, as used by a browser without JavaScript.
 
 mod cluster;
+mod export;
 mod formats;
 mod manage;
 mod proxy;

@@ -1,6 +1,6 @@
 //! Record downloads: JSON Lines for programs, CSV for spreadsheets, and the raw key or value of one record.
 
-use chronik_client::{JsonRecord, json_headers};
+use chronik_client::JsonRecord;
 use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::http::{StatusCode, header};
 use chronik_http::axum::response::{IntoResponse, Response};
@@ -10,6 +10,7 @@ use chronik_schemas::parse_stored_value;
 use maud::{Html, html};
 use serde::Deserialize;
 
+use super::csv_rows::{self, CsvCell};
 use super::formats::RecordFormats;
 use super::page_record::{self, PageRecord, RecordContent};
 use super::problems::problem_lines;
@@ -18,10 +19,6 @@ use super::selection::RecordSelection;
 use crate::form::{Form, bad};
 use crate::page::PageError;
 use crate::state::SharedConsole;
-use crate::values::{hexadecimal, utc};
-
-/// Characters that start a spreadsheet formula, or are skipped before one.
-const FORMULA: [char; 7] = ['=', '+', '-', '@', '\t', '\r', '\n'];
 
 /// The query of a download.
 #[derive(Deserialize)]
@@ -43,19 +40,19 @@ pub(super) fn links(
     topic: &str,
     selection: &RecordSelection,
     is_partial: bool,
-    formats: RecordFormats,
+    formats: &RecordFormats,
 ) -> Html {
     let link = |form| path(topic, form, selection) + if is_partial { "&partial=1" } else { "" };
     html! {
         @if selection.count() > 0 {
             p #files {
-                @if is_partial { "Download this page only (partial) as " } @else { "Download as " }
+                @if is_partial { "Download this page only (partial) as " } @else { "Download this page as " }
                 a href=(link("jsonl")) download { "JSON lines" }
                 " or "
                 a href={ (link("csv")) (formats.query("&")) } download { "CSV" }
                 ". "
-                small { "In CSV, values that start with = + - or @ are prefixed with ' so that spreadsheets \
-                     don't evaluate them."
+                small { "In CSV, text that starts with = + - or @ is prefixed with ' so that spreadsheets \
+                     don't evaluate it."
                     @if !formats.is_default() { " Only CSV uses the key and value formats." }
                 }
             }
@@ -102,15 +99,14 @@ pub(super) async fn send(
         }
         _ => {
             // JSON lines stay those of `chronik consume --json`, which programs read back.
-            let formats = match form {
-                "csv" => RecordFormats::of(&topic, &Form::of_query(&raw.unwrap_or_default()))?,
-                _ => RecordFormats::default(),
-            };
-            let records = page_record::decode(&console, &requester, &topic, formats, records).await?;
-            let name = format!("{topic}{}.{form}", if query.partial.is_some() { "-partial" } else { "" });
             let is_csv = form == "csv";
-            let write =
-                move || if is_csv { csv(&records).into_bytes().into() } else { json_lines(&topic, &records) };
+            let chosen = Form::of_query(&raw.unwrap_or_default());
+            let formats =
+                is_csv.then(|| RecordFormats::of(&console.protobuf, &topic, &chosen)).transpose()?;
+            let records =
+                page_record::decode(&console, &requester, &topic, formats.as_ref(), records).await?;
+            let name = format!("{topic}{}.{form}", if query.partial.is_some() { "-partial" } else { "" });
+            let write = move || if is_csv { csv(&records).into() } else { json_lines(&topic, &records) };
             (name, blocking(write).await?)
         }
     };
@@ -142,38 +138,16 @@ fn headers(record: &PageRecord) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> 
     record.headers.iter().map(|(name, value)| (&name[..], value.as_deref()))
 }
 
-fn csv(records: &[PageRecord]) -> String {
-    // The byte order mark makes spreadsheets read the file as UTF-8.
-    let mut lines = "\u{feff}partition,offset,time (UTC),key,value,headers\r\n".to_owned();
-    let text = |content: &RecordContent| match String::from_utf8(content.shown().to_vec()) {
-        Ok(text) => text,
-        Err(error) => format!("0x{}", hexadecimal(error.as_bytes())),
-    };
-    let text = |content: &Option<RecordContent>| content.as_ref().map(text).unwrap_or_default();
+fn csv(records: &[PageRecord]) -> Vec<u8> {
+    let mut file = csv_rows::header(&[]);
     for record in records {
-        let time = utc(record.timestamp).unwrap_or_else(|| record.timestamp.to_string());
-        lines.push_str(&format!("{},{},{time}", record.partition, record.offset));
-        let headers = match record.headers.is_empty() {
-            true => String::new(),
-            false => serde_json::to_string(&json_headers(headers(record))).unwrap_or_default(),
-        };
-        for one in [text(&record.key), text(&record.value), headers] {
-            lines.push(',');
-            cell(&mut lines, &one);
-        }
-        lines.push_str("\r\n");
+        let parts = [&record.key, &record.value].map(Option::as_ref);
+        let parts =
+            parts.map(|content| content.map(RecordContent::shown).map(CsvCell::bytes).unwrap_or_default());
+        let cells = parts.into_iter().chain([CsvCell::headers(headers(record))]);
+        csv_rows::write_record(&mut file, (record.partition, record.offset, record.timestamp), cells);
     }
-    lines
-}
-
-/// Appends a cell, escaped so that it is not evaluated as a formula.
-fn cell(line: &mut String, text: &str) {
-    line.push('"');
-    if text.starts_with(FORMULA) {
-        line.push('\'');
-    }
-    line.push_str(&text.replace('"', "\"\""));
-    line.push('"');
+    file
 }
 
 #[cfg(test)]
@@ -192,22 +166,12 @@ mod tests {
     }
 
     #[test]
-    fn text_stays_text_in_spreadsheets() {
-        let line = |value| csv(&[record(value)]).lines().nth(1).unwrap().to_owned();
-        let begin = "0,7,1970-01-01 00:00:01.5Z,\"k\"\"1\",";
-        let end = r#","[{""name"":""h"",""value"":null}]""#;
-        for (value, shown) in [
-            (&b"plain = 1"[..], r#""plain = 1""#),
-            (b"=1+1", r#""'=1+1""#),
-            (b"+49", r#""'+49""#),
-            (b"-1", r#""'-1""#),
-            (b"@SUM(1)", r#""'@SUM(1)""#),
-            (b"\t=1", "\"'\t=1\""),
-            (b"\xff\x00", r#""0xff00""#),
-        ] {
-            assert_eq!(line(value), format!("{begin}{shown}{end}"));
-        }
-        assert!(csv(&[record(b"\r=1")]).contains("\"'\r=1\""));
+    fn a_row_has_the_key_the_value_and_the_headers() {
+        let file = String::from_utf8(csv(&[record(b"=1+1")])).unwrap();
+        assert!(
+            file.ends_with(concat!(r#","k""1","'=1+1","[{""name"":""h"",""value"":null}]"#, "\"\r\n")),
+            "{file}"
+        );
     }
 
     #[test]

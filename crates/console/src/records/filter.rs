@@ -7,11 +7,13 @@ use chronik_base::SchemaName;
 use chronik_http::{ApiError, Requester};
 use chronik_records::{Record, RecordPart};
 use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope};
-use chronik_search::{RecordMatcher, TypedParts, searchable_value};
+use chronik_search::{FieldNames, RecordMatcher, TypedParts, searchable_value};
 use serde_json::Value;
 use tokio::runtime::Handle;
 
 use super::formats::RecordFormats;
+use super::packed::PackedFormat;
+use super::query::{self, RecordColumn};
 use crate::form::Form;
 use crate::state::Console;
 
@@ -35,19 +37,33 @@ pub(super) struct RecordDecoder {
     pub(super) has_undecoded: bool,
     /// A value was JSON beyond the parser's limits, so its fields were not searched.
     pub(super) has_unparsed: bool,
+    /// A key or value was detected as MessagePack or CBOR, which an index does not decode.
+    pub(super) has_packed: bool,
+    /// One of those exceeded a limit, so it was not decoded.
+    pub(super) has_oversized: bool,
+    /// Why a schema could not be looked up.
+    pub(super) registry_failure: Option<String>,
 }
 
 impl RecordDecoder {
-    pub(super) fn new(console: &Console, requester: &Requester, topic: &str, formats: RecordFormats) -> Self {
+    pub(super) fn new(
+        console: &Console,
+        requester: &Requester,
+        topic: &str,
+        formats: &RecordFormats,
+    ) -> Self {
         Self {
             registry: console.registry.clone(),
             scope: SchemaScope::Principal(requester.clone()),
             topic: topic.to_owned(),
-            formats,
+            formats: formats.clone(),
             runtime: Handle::current(),
             schemas: Default::default(),
             has_undecoded: false,
             has_unparsed: false,
+            has_packed: false,
+            has_oversized: false,
+            registry_failure: None,
         }
     }
 
@@ -55,11 +71,18 @@ impl RecordDecoder {
     pub(super) fn decode(&mut self, record: &Record<'_>, part: RecordPart) -> DecodedPart {
         let by_schema = self.by_schema(record, part);
         let Some(bytes) = record.part(part).filter(|_| !self.formats.is_default_for(part)) else {
-            return Ok(by_schema);
+            return by_schema.map(Ok).or_else(|| self.detect(record, part)).transpose();
         };
         let decoded = self.formats.decode(part, bytes, record.key, by_schema);
         self.has_undecoded |= decoded.is_err();
         decoded.map(Some)
+    }
+
+    fn detect(&mut self, record: &Record<'_>, part: RecordPart) -> Option<Result<Value, String>> {
+        let decoded = detected(record, part)?;
+        self.has_packed = true;
+        self.has_oversized |= decoded.is_err();
+        Some(decoded)
     }
 
     fn by_schema(&mut self, record: &Record<'_>, part: RecordPart) -> Option<Value> {
@@ -70,7 +93,10 @@ impl RecordDecoder {
         if schemas.len() < SCHEMAS_MAX {
             schemas.entry(written.schema).or_insert_with(|| {
                 let lookup = self.registry.schema_in(self.scope.clone(), &self.topic, written.schema);
-                self.runtime.block_on(lookup).ok().flatten()
+                self.runtime.block_on(lookup).unwrap_or_else(|reason| {
+                    self.registry_failure = Some(reason);
+                    None
+                })
             });
         }
         let schema = schemas.get(&written.schema).and_then(Option::as_ref);
@@ -78,6 +104,12 @@ impl RecordDecoder {
         self.has_undecoded |= decoded.is_none() && part == RecordPart::Value;
         decoded
     }
+}
+
+/// Decodes a key or a value that names no schema, if it is evidently MessagePack or CBOR.
+pub(super) fn detected(record: &Record<'_>, part: RecordPart) -> Option<Result<Value, String>> {
+    let (_, decoded) = PackedFormat::detect(record.part(part)?)?;
+    record.written_by(part).is_none().then_some(decoded)
 }
 
 /// The condition of the parameters `q`, `key` and `text`.
@@ -91,20 +123,28 @@ pub(super) struct RecordFilter {
     text: String,
     /// The formats in which records are matched and shown.
     pub(super) formats: RecordFormats,
+    /// The fields of the query and the columns.
+    pub(super) names: FieldNames,
 }
 
 impl RecordFilter {
-    pub(super) fn of(console: &Console, topic: &str, form: &Form) -> Result<Self, ApiError> {
+    pub(super) async fn of(console: &Console, topic: &str, form: &Form) -> Result<Self, ApiError> {
         // Untrimmed, so that the position of a syntax error is that in the query box.
         let mut query = form.text("q").and(form.raw("q")).unwrap_or_default().to_owned();
-        let mut matcher = console.search.matcher(topic, &query, &Default::default())?;
+        let (formats, columns) = (RecordFormats::of(&console.protobuf, topic, form)?, query::columns(form)?);
+        let names =
+            FieldNames::parse(&query, columns.iter().filter_map(|name| RecordColumn::of(name).field()))?;
+        let mut names = console.search.resolve_names(topic, names).await?;
+        if let Some(message) = formats.message(RecordPart::Value) {
+            names.add_json_paths(|name| message.json_path(name));
+        }
+        let mut matcher = console.search.matcher(topic, &query, &names)?;
         if let Some(key) = form.raw("key").filter(|key| !key.is_empty()) {
             let key = format!("key:\"{}\"", key.replace('\\', "\\\\").replace('"', "\\\""));
             query = if query.is_empty() { key } else { format!("({query}) AND {key}") };
-            matcher = console.search.matcher(topic, &query, &Default::default())?;
+            matcher = console.search.matcher(topic, &query, &names)?;
         }
-        let formats = RecordFormats::of(topic, form)?;
-        Ok(Self { query, matcher, formats, text: form.raw("text").unwrap_or_default().to_owned() })
+        Ok(Self { query, matcher, formats, names, text: form.raw("text").unwrap_or_default().to_owned() })
     }
 
     pub(super) fn matches_all(&self) -> bool {

@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 
 use chronik_client::{Client, EARLIEST, LATEST};
 use chronik_http::{ApiError, InProgress, Requester};
+use chronik_records::RecordPart;
 use chronik_rest::refusal;
 
 use super::cursor::Cursor;
-use super::filter::{RecordDecoder, RecordFilter};
+use super::filter::{RecordDecoder, RecordFilter, detected};
 use super::formats::RecordFormats;
 use super::index::{IndexReader, IndexState};
 use super::merge::{Direction, Merge, RangeResult};
@@ -18,6 +19,7 @@ use super::problems::PartitionProblems;
 use super::query::{RecordQuery, StartPosition};
 use super::reader::{ROUND_TIME, RangeReader};
 use super::rows::{RecordRow, RowBuilder};
+use super::selection::RecordSelection;
 use crate::state::Console;
 
 /// A step ends with the round that reaches one of these, once it has read from every partition.
@@ -29,6 +31,15 @@ const STEP_TIME_MAX: Duration = Duration::from_secs(20);
 
 const UNPARSED: &str = "The fields of some values were not searched: their JSON has more than 1,000,000 values or \
                         127 levels. A query without a field name searches their text.";
+
+const OVERSIZED: &str = "Some keys or values look like MessagePack or CBOR, but were searched as raw bytes: they \
+                         exceed 1 MiB, 200,000 items or 64 levels.";
+
+const PACKED: &str = "The index does not have the fields of MessagePack and CBOR, so it may miss matches.";
+
+/// The newest offsets of this many partitions show whether a topic has formats that its index does not decode.
+const PROBED_PARTITIONS: usize = 4;
+const PROBED_OFFSETS: i64 = 4;
 
 /// A topic, as a principal reads it.
 pub(super) struct TopicAccess<'a> {
@@ -69,7 +80,7 @@ fn sum(counts: impl Iterator<Item = u64>) -> u64 {
     counts.fold(0, u64::saturating_add)
 }
 
-impl TopicAccess<'_> {
+impl<'a> TopicAccess<'a> {
     /// Looks up an offset in each partition that has no problem yet, and adds the new problems.
     async fn offsets(
         &self,
@@ -110,7 +121,7 @@ impl TopicAccess<'_> {
     }
 
     /// Returns where the step begins in each readable partition: at the cursor, or else at the query's start.
-    async fn positions(
+    pub(super) async fn positions(
         &self,
         query: &RecordQuery,
         logs: &mut BTreeMap<i32, Range<i64>>,
@@ -142,7 +153,7 @@ impl TopicAccess<'_> {
         query: &RecordQuery,
         filter: &Arc<RecordFilter>,
     ) -> Result<SearchStep, ApiError> {
-        let mut step = SearchStep { formats: filter.formats, ..SearchStep::default() };
+        let mut step = SearchStep { formats: filter.formats.clone(), ..SearchStep::default() };
         let direction = query.direction;
         let mut logs;
         (logs, step.unstable) = self.logs(query.partitions.clone(), &mut step.problems).await?;
@@ -160,6 +171,8 @@ impl TopicAccess<'_> {
         step.searched = query.searched.min(step.total - ahead) + (ahead - step.remaining);
         step.has_undecoded = query.has_undecoded || decoder.has_undecoded;
         step.index.warnings.extend(decoder.has_unparsed.then(|| UNPARSED.to_owned()));
+        step.index.warnings.extend(decoder.has_oversized.then(|| OVERSIZED.to_owned()));
+        step.index.warnings.extend(filter.names.warning.clone());
         step.problems.extend(merge.failures());
         // An unreadable partition keeps its position, so a later step can continue it.
         let cursor = |position: &dyn Fn(i32) -> Option<i64>| {
@@ -181,9 +194,12 @@ impl TopicAccess<'_> {
 
         let mut selection = query.found.clone();
         selection.extend(merge.taken().iter().copied());
-        let builder = RowBuilder::new(decoder, query.columns.clone());
+        let builder = RowBuilder::new(decoder, query.columns.clone(), filter.names.clone());
         let (builder, problems) = reader.load(&selection, builder, RowBuilder::add).await?;
         step.problems.extend(problems);
+        step.index
+            .warnings
+            .extend((step.used_index && builder.decoder.has_packed).then(|| PACKED.to_owned()));
         step.rows = builder.rows;
         let is_merged = query.partitions.len() > 1;
         step.rows.sort_by_key(|row| (is_merged.then_some(row.timestamp), row.partition, row.offset));
@@ -191,6 +207,50 @@ impl TopicAccess<'_> {
             step.rows.reverse();
         }
         Ok(step)
+    }
+
+    /// Opens the topic's index for a filter. It covers nothing unless it can find the filter's matches.
+    pub(super) async fn index(
+        &self,
+        filter: &'a RecordFilter,
+        may_use_index: bool,
+        direction: Direction,
+        logs: &BTreeMap<i32, Range<i64>>,
+    ) -> Result<IndexReader<'a>, ApiError> {
+        let &Self { console, requester, in_progress, topic, .. } = self;
+        let mut index = IndexReader {
+            search: &console.search,
+            requester,
+            in_progress,
+            topic,
+            query: filter.index_query().unwrap_or_default(),
+            names: &filter.names,
+            direction,
+            state: IndexState::default(),
+        };
+        if may_use_index
+            && filter.index_query().is_some()
+            && console.search.is_indexed(topic)
+            && !self.has_packed_records(logs).await?
+        {
+            index.open(logs).await?;
+        }
+        Ok(index)
+    }
+
+    /// Returns whether any of the newest records is MessagePack or CBOR.
+    async fn has_packed_records(&self, logs: &BTreeMap<i32, Range<i64>>) -> Result<bool, ApiError> {
+        let mut newest = RecordSelection::default();
+        for (partition, log) in logs.iter().filter(|(_, log)| !log.is_empty()).take(PROBED_PARTITIONS) {
+            newest.extend(Direction::Older.first(log, PROBED_OFFSETS).map(|offset| (*partition, offset)));
+        }
+        let mut reader = RangeReader::new(self.client, self.topic);
+        let read = reader.load(&newest, false, |is_packed, _, record| {
+            *is_packed =
+                [RecordPart::Key, RecordPart::Value].into_iter().any(|it| detected(record, it).is_some());
+            !*is_packed
+        });
+        Ok(read.await?.0)
     }
 
     /// Serves the merge's requests until it has none, or the step reaches its limits.
@@ -203,20 +263,8 @@ impl TopicAccess<'_> {
         logs: &BTreeMap<i32, Range<i64>>,
         step: &mut SearchStep,
     ) -> Result<RecordDecoder, ApiError> {
-        let &Self { console, requester, in_progress, topic, .. } = self;
-        let mut decoder = RecordDecoder::new(console, requester, topic, filter.formats);
-        let mut index = IndexReader {
-            search: &console.search,
-            requester,
-            in_progress,
-            topic,
-            query: filter.index_query().unwrap_or_default(),
-            direction: query.direction,
-            state: IndexState::default(),
-        };
-        if query.may_use_index && filter.index_query().is_some() && console.search.is_indexed(topic) {
-            index.open(logs).await?;
-        }
+        let mut decoder = RecordDecoder::new(self.console, self.requester, self.topic, &filter.formats);
+        let mut index = self.index(filter, query.may_use_index, query.direction, logs).await?;
         let (began, mut scanned) = (Instant::now(), 0);
         loop {
             if began.elapsed() >= STEP_TIME_MAX {

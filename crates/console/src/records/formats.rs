@@ -1,16 +1,19 @@
-//! The formats that a user can choose for keys and values: those of Kafka's serializers, of Kafka Streams' windowed keys,
-//! and of the internal topics.
+//! The formats that a user can choose for keys and values: those of Kafka's serializers, MessagePack, CBOR, Kafka
+//! Streams' windowed keys, and the internal topics. A topic may also have Protobuf types from the node's settings.
 
 use chronik_base::Uuid;
 use chronik_http::ApiError;
 use chronik_records::RecordPart;
+use chronik_schemas::ProtobufMessage;
 use chronik_status::count;
 use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::internal;
+use super::packed::PackedFormat;
 use crate::form::{Form, bad};
-use crate::values::{DisplayFormat, hexadecimal, readable, utc};
+use crate::protobuf_topics::ProtobufTopics;
+use crate::values::{DisplayFormat, floating_point, hexadecimal, readable, utc};
 
 /// The URL parameters.
 pub(super) const KEY_FORMAT: &str = "key_format";
@@ -27,6 +30,7 @@ enum PartFormat {
     Auto,
     Text,
     Json,
+    Packed(PackedFormat),
     Hex,
     Short,
     Integer,
@@ -58,6 +62,8 @@ const FORMATS: MenuOptions<PartFormat> = &[
     (PartFormat::Auto, "auto", "auto"),
     (PartFormat::Text, "text", "text"),
     (PartFormat::Json, "json", "JSON"),
+    (PartFormat::Packed(PackedFormat::MessagePack), "msgpack", "MessagePack"),
+    (PartFormat::Packed(PackedFormat::Cbor), "cbor", "CBOR"),
     (PartFormat::Hex, "hex", "hex"),
     (PartFormat::Short, "short", "Short"),
     (PartFormat::Integer, "integer", "Integer"),
@@ -94,24 +100,40 @@ fn parameter<T: PartialEq>(field: &str, options: MenuOptions<T>, chosen: T) -> O
         .map(|(_, name, _)| format!("{field}={name}"))
 }
 
-fn menu<T: PartialEq>(field: &str, options: MenuOptions<T>, chosen: T) -> Html {
+/// Renders a menu. `message` is the type that its first option stands for.
+fn menu<T: PartialEq>(
+    field: &str,
+    options: MenuOptions<T>,
+    chosen: T,
+    message: Option<&ProtobufMessage>,
+) -> Html {
     html! {
-        select name=(field) { @for (one, name, label) in options { option value=(name) selected[*one == chosen] { (label) } } }
+        select name=(field) {
+            @for (at, (one, name, label)) in options.iter().enumerate() {
+                option value=(name) selected[*one == chosen] {
+                    (label)
+                    @if let Some(message) = message.filter(|_| at == 0) { " (" (message.name().rsplit('.').next().unwrap_or_default()) ")" }
+                }
+            }
+        }
     }
 }
 
 /// How a page decodes records.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct RecordFormats {
     key: PartFormat,
     window: KeyWindow,
     value: PartFormat,
     /// What `auto` stands for in this topic.
     of_topic: PartFormat,
+    /// The types for `auto`, of keys and values that no schema of the registry decodes.
+    key_message: Option<ProtobufMessage>,
+    value_message: Option<ProtobufMessage>,
 }
 
 impl RecordFormats {
-    pub(super) fn of(topic: &str, form: &Form) -> Result<Self, ApiError> {
+    pub(super) fn of(protobuf: &ProtobufTopics, topic: &str, form: &Form) -> Result<Self, ApiError> {
         Ok(Self {
             key: chosen(form, KEY_FORMAT, FORMATS)?,
             window: chosen(form, KEY_WINDOW, WINDOWS)?,
@@ -121,11 +143,13 @@ impl RecordFormats {
                 "__transaction_state" => PartFormat::TransactionState,
                 _ => PartFormat::Auto,
             },
+            key_message: protobuf.message_of(topic, RecordPart::Key),
+            value_message: protobuf.message_of(topic, RecordPart::Value),
         })
     }
 
     /// Returns the URL parameters after `prefix`, or nothing if all have their defaults.
-    pub(super) fn query(self, prefix: &str) -> String {
+    pub(super) fn query(&self, prefix: &str) -> String {
         let parameters = [
             parameter(KEY_FORMAT, FORMATS, self.key),
             parameter(KEY_WINDOW, WINDOWS, self.window),
@@ -136,18 +160,18 @@ impl RecordFormats {
     }
 
     /// Renders the menus, for a form.
-    pub(super) fn menus(self) -> Html {
+    pub(super) fn menus(&self) -> Html {
         html! {
             div.record-formats {
-                label { "Key format " (menu(KEY_FORMAT, FORMATS, self.key)) }
-                label { "Streams window " (menu(KEY_WINDOW, WINDOWS, self.window)) }
-                label { "Value format " (menu(VALUE_FORMAT, FORMATS, self.value)) }
+                label { "Key format " (menu(KEY_FORMAT, FORMATS, self.key, self.key_message.as_ref())) }
+                label { "Streams window " (menu(KEY_WINDOW, WINDOWS, self.window, None)) }
+                label { "Value format " (menu(VALUE_FORMAT, FORMATS, self.value, self.value_message.as_ref())) }
                 button.quiet { "Decode" }
             }
         }
     }
 
-    fn layout(self, part: RecordPart) -> (PartFormat, KeyWindow) {
+    fn layout(&self, part: RecordPart) -> (PartFormat, KeyWindow) {
         let (format, window) = match part {
             RecordPart::Key => (self.key, self.window),
             RecordPart::Value => (self.value, KeyWindow::None),
@@ -155,30 +179,36 @@ impl RecordFormats {
         (if format == PartFormat::Auto { self.of_topic } else { format }, window)
     }
 
-    /// Returns whether a part is decoded as the search index decodes it: with its schema, or not at all.
-    pub(super) fn is_default_for(self, part: RecordPart) -> bool {
-        self.layout(part) == (PartFormat::Auto, KeyWindow::None)
+    /// Returns the Protobuf type of a part, unless another format applies.
+    pub(super) fn message(&self, part: RecordPart) -> Option<&ProtobufMessage> {
+        let message = if part == RecordPart::Key { &self.key_message } else { &self.value_message };
+        message.as_ref().filter(|_| self.layout(part).0 == PartFormat::Auto)
     }
 
-    pub(super) fn is_default(self) -> bool {
+    /// Returns whether a part has no format, so that it is decoded with its schema, by detection, or not at all.
+    pub(super) fn is_default_for(&self, part: RecordPart) -> bool {
+        self.layout(part) == (PartFormat::Auto, KeyWindow::None) && self.message(part).is_none()
+    }
+
+    pub(super) fn is_default(&self) -> bool {
         self.is_default_for(RecordPart::Key) && self.is_default_for(RecordPart::Value)
     }
 
     /// Returns the bytes that a schema describes, or `None` if a format replaces the schema.
-    pub(super) fn schema_payload(self, part: RecordPart, bytes: &[u8]) -> Option<&[u8]> {
+    pub(super) fn schema_payload<'b>(&self, part: RecordPart, bytes: &'b [u8]) -> Option<&'b [u8]> {
         let (format, window) = self.layout(part);
         window.split(bytes).map(|(inner, _)| inner).filter(|_| format == PartFormat::Auto)
     }
 
     /// Returns a decoded key without its window.
-    pub(super) fn inner_key(self, key: &Value) -> &Value {
+    pub(super) fn inner_key<'k>(&self, key: &'k Value) -> &'k Value {
         key.get("key").filter(|_| self.window != KeyWindow::None).unwrap_or(key)
     }
 
     /// Decodes the `bytes` of a part. `by_schema` is its decoded [`Self::schema_payload`]. In internal topics, the
     /// record's `key` determines the type of its value. The error says why the bytes do not fit.
     pub(super) fn decode(
-        self,
+        &self,
         part: RecordPart,
         bytes: &[u8],
         key: Option<&[u8]>,
@@ -190,7 +220,13 @@ impl RecordFormats {
         let (format, window) = self.layout(part);
         let no_window = || "not a windowed key of this type".to_owned();
         let (inner, suffix) = window.split(bytes).ok_or_else(no_window)?;
-        let inner = by_schema.map_or_else(|| format.decode(part, inner, key), Ok)?;
+        let inner = match (by_schema, self.message(part)) {
+            (Some(decoded), _) => decoded,
+            (None, Some(message)) => {
+                message.decode(inner).map_err(|error| format!("not {}: {error}", message.name()))?
+            }
+            (None, None) => format.decode(part, inner, key)?,
+        };
         window.wrap(inner, suffix).ok_or_else(no_window)
     }
 }
@@ -198,9 +234,11 @@ impl RecordFormats {
 impl PartFormat {
     fn decode(self, part: RecordPart, bytes: &[u8], key: Option<&[u8]>) -> Result<Value, String> {
         Ok(match self {
+            Self::Auto if let Some((_, decoded)) = PackedFormat::detect(bytes) => decoded?,
             Self::Auto if readable(bytes).0 == DisplayFormat::Bytes => spaced_hexadecimal(bytes).into(),
             Self::Auto | Self::Text => escaped_text(bytes).into(),
             Self::Json => chronik_schemas::parse_stored_value(bytes).map_err(|_| "not JSON")?,
+            Self::Packed(format) => format.decode(bytes)?,
             Self::Hex => spaced_hexadecimal(bytes).into(),
             Self::Short => i16::from_be_bytes(sized(bytes, "a Short")?).into(),
             Self::Integer => i32::from_be_bytes(sized(bytes, "an Integer")?).into(),
@@ -256,14 +294,6 @@ fn sized<const N: usize>(bytes: &[u8], name: &str) -> Result<[u8; N], String> {
         .map_err(|_| format!("not {name}: {} instead of {N}", count(bytes.len() as u64, "byte", "bytes")))
 }
 
-/// Returns the shortest number that identifies the value. JSON has no NaN and no infinity, so those become text.
-fn floating_point(number: impl Into<Value> + ToString + Copy) -> Value {
-    match number.into() {
-        Value::Null => number.to_string().replace("inf", "Infinity").into(),
-        finite => finite,
-    }
-}
-
 /// Reads the text that Kafka's `UUIDSerializer` writes, or the 16 bytes that other serializers write.
 fn uuid(bytes: &[u8]) -> Option<String> {
     const DASHES: [usize; 4] = [8, 13, 18, 23];
@@ -309,7 +339,7 @@ mod tests {
     use crate::values::from_hexadecimal;
 
     fn key(query: &str, bytes: &[u8]) -> Result<String, String> {
-        let formats = RecordFormats::of("t", &Form::of_query(query)).unwrap();
+        let formats = RecordFormats::of(&ProtobufTopics::default(), "t", &Form::of_query(query)).unwrap();
         assert_eq!(formats.query(""), query);
         formats.decode(RecordPart::Key, bytes, Some(bytes), None).map(|json| json.to_string())
     }
@@ -330,6 +360,13 @@ mod tests {
             ("key_format=uuid", &as_text, &quoted),
             ("key_format=text", "00c3a9ff", r#""\\x00é\\xff""#),
             ("key_format=hex", "6162", r#""61 62""#),
+            ("key_format=msgpack", "9201a161", r#"[1,"a"]"#),
+            ("key_format=cbor", "82016161", r#"[1,"a"]"#),
+            (
+                "key_window=time",
+                "a162696407 000000000000ea60",
+                r#"{"key":{"id":7},"start":"1970-01-01 00:01:00Z"}"#,
+            ),
             ("key_format=json", "312e3530", "1.50"),
             ("key_window=time", "61 000000000000ea60", r#"{"key":"a","start":"1970-01-01 00:01:00Z"}"#),
             (

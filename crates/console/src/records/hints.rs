@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use chronik_http::ApiError;
-use chronik_search::with_wildcards;
+use chronik_search::{FieldNames, with_wildcards};
 use maud::{Html, html};
 
 use super::filter::RecordFilter;
 use super::find::TopicAccess;
-use super::formats::RecordFormats;
+use super::formats::{KEY_FORMAT, KEY_WINDOW, VALUE_FORMAT};
 use super::query::{COLUMN_BYTES_MAX, COLUMNS_MAX, QueryLink, RecordQuery};
 use super::rows::{self, RecordRow};
 use crate::form::{Form, without_grouping};
@@ -32,24 +32,21 @@ pub(super) async fn for_no_matches(
     partitions: Range<i32>,
 ) -> Result<Html, ApiError> {
     let typed = form.text("q").unwrap_or_default();
-    // Each field takes two columns of the sample: its name, and its Protobuf JSON name.
     let mut named: Vec<String> = Vec::new();
     corrected(typed, &mut |name| {
         let is_new = is_decoded_field(name) && !named.iter().any(|known| known == name);
-        named.extend((is_new && named.len() < COLUMNS_MAX / 2).then(|| name.to_owned()));
+        named.extend((is_new && named.len() < COLUMNS_MAX).then(|| name.to_owned()));
         name.to_owned()
     });
     let mut sample = Vec::new();
-    let columns: Vec<String> = named.iter().flat_map(|name| [name.clone(), json_name(name)]).collect();
+    let columns = named.clone();
     if !columns.is_empty() {
-        let newest = Form::of_query(&RecordFormats::of(access.topic, form)?.query(""));
-        let query = RecordQuery {
-            limit: SAMPLED_RECORDS,
-            columns: columns.clone(),
-            partitions,
-            ..RecordQuery::of(&newest, 1)?
-        };
-        let everything = Arc::new(RecordFilter::of(access.console, access.topic, &newest)?);
+        let newest = QueryLink::first_page(form)
+            .without(|name, _| ![KEY_FORMAT, KEY_WINDOW, VALUE_FORMAT].contains(&name));
+        let newest = columns.iter().fold(newest, |link, name| link.with("column", name));
+        let newest = Form::of_query(newest.href().trim_start_matches('?'));
+        let query = RecordQuery { limit: SAMPLED_RECORDS, partitions, ..RecordQuery::of(&newest, 1)? };
+        let everything = Arc::new(RecordFilter::of(access.console, access.topic, &newest).await?);
         sample = access.find(&query, &everything).await?.rows;
     }
     let has_field = |name: &str| {
@@ -58,20 +55,15 @@ pub(super) async fn for_no_matches(
     };
     named.retain(|name| !sample.is_empty() && !has_field(name));
     let fields = rows::suggestions(&sample);
-    let mut has_json_name = false;
     let suggestion = corrected(typed, &mut |name| {
         if !named.iter().any(|missing| missing == name) {
             return name.to_owned();
-        }
-        if has_field(&json_name(name)) {
-            has_json_name = true;
-            return json_name(name);
         }
         let letters = |name: &str| name.replace('_', "").to_lowercase();
         fields.iter().copied().find(|field| letters(field) == letters(name)).unwrap_or(name).to_owned()
     });
     let is_usable = suggestion != typed
-        && access.console.search.matcher(access.topic, &suggestion, &Default::default()).is_ok();
+        && access.console.search.matcher(access.topic, &suggestion, &FieldNames::default()).is_ok();
     let widened = with_wildcards(typed).filter(|_| !is_usable && named.is_empty());
     let link =
         |query: &str| QueryLink::first_page(form).without(|name, _| name == "q").with("q", query).href();
@@ -79,9 +71,7 @@ pub(super) async fn for_no_matches(
         @if !named.is_empty() {
             p.hint {
                 "The newest records have no field " (code_list(named.iter().map(String::as_str), " or ")) "."
-                @if has_json_name {
-                    " Protobuf fields are searched by their JSON names."
-                } @else if !fields.is_empty() {
+                @if !fields.is_empty() {
                     " Their fields include " (code_list(fields.iter().copied(), ", ")) "."
                 }
             }
@@ -101,17 +91,6 @@ fn code_list<'a>(names: impl Iterator<Item = &'a str>, separator: &str) -> Html 
 fn is_decoded_field(name: &str) -> bool {
     let is_alias = name.starts_with(['_', '@']) || name.ends_with(".keyword");
     !is_alias && !RECORD_PARTS.contains(&name) && name.len() <= COLUMN_BYTES_MAX
-}
-
-/// Returns the default JSON name of a Protobuf field: `orderId` for `order_id`.
-fn json_name(name: &str) -> String {
-    let mut parts = name.split('_');
-    let mut json = parts.next().unwrap_or_default().to_owned();
-    for mut letters in parts.map(str::chars) {
-        json.extend(letters.next().map(|first| first.to_ascii_uppercase()));
-        json.extend(letters);
-    }
-    json
 }
 
 /// Corrects the operators and grouped digits of a query, and passes its field names through `rename`. Phrases and words
@@ -183,12 +162,12 @@ mod tests {
             ("status == NEW OR (a!=1 -b=2)", "status:NEW OR (-a:1 -b:2)"),
             (r#"city="a=\"b 1,000" état=(x OR y)"#, r#"city:"a=\"b 1,000" état:(x OR y)"#),
             ("4,711 price>=1,000 n:<2,000 n:[1,000 TO 2,000]", "4711 price:>=1000 n:<2000 n:[1000 TO 2000]"),
-            ("order_id=4,711 ship_to.zip_code:a_b", "orderId:4711 shipTo.zipCode:a_b"),
+            ("order_id=4,711 ship_to.zip_code:a_b", "orderid:4711 shipto.zipcode:a_b"),
         ] {
-            assert_eq!(corrected(typed, &mut json_name), expected);
+            assert_eq!(corrected(typed, &mut |name| name.replace('_', "")), expected);
         }
         for valid in ["", "1,5", "key:a=b", "YQ== x", r"a\=b", "=a", "\"open=1", "a  b\u{a0}c", "\""] {
-            assert_eq!(corrected(valid, &mut json_name), valid);
+            assert_eq!(corrected(valid, &mut |name| name.replace('_', "")), valid);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use chronik_http::axum::http::StatusCode;
 use chronik_http::{ApiError, InProgress, Requester};
-use chronik_search::{Coverage, LocateRequest, Located, Search};
+use chronik_search::{Coverage, FieldNames, LocateRequest, Located, Search};
 
 use super::merge::{Direction, Hit, RangeRequest, SearchedRange};
 
@@ -28,6 +28,7 @@ pub(super) struct IndexReader<'a> {
     pub(super) in_progress: &'a InProgress,
     pub(super) topic: &'a str,
     pub(super) query: &'a str,
+    pub(super) names: &'a FieldNames,
     pub(super) direction: Direction,
     pub(super) state: IndexState,
 }
@@ -69,8 +70,14 @@ impl IndexReader<'_> {
     /// Returns `None` if the index failed, which leaves everything else to the scan.
     async fn locate(&mut self, query: String, partitions: Vec<u32>) -> Result<Option<Located>, ApiError> {
         let newest_first = self.direction == Direction::Older;
-        let request =
-            LocateRequest { query, partitions, newest_first, limit: HITS_MAX, ..LocateRequest::default() };
+        let request = LocateRequest {
+            query,
+            names: self.names.clone(),
+            partitions,
+            newest_first,
+            limit: HITS_MAX,
+            ..LocateRequest::default()
+        };
         match self.search.locate(self.requester, self.in_progress, self.topic, request).await {
             Ok(located) => Ok(Some(located)),
             Err(error) if matches!(error.status(), StatusCode::FORBIDDEN | StatusCode::TOO_MANY_REQUESTS) => {

@@ -81,7 +81,8 @@ pub(super) async fn follow(
     let (client, form) = (client_of(&requester), Form::of_query(&query.unwrap_or_default()));
     let count = super::reader::partition_count(&client, &requester, &topic).await?;
     let positions = query::partitions(&form, count)?.map(|partition| (partition, None)).collect();
-    let (filter, columns) = (Arc::new(RecordFilter::of(&console, &topic, &form)?), query::columns(&form)?);
+    let (filter, columns) =
+        (Arc::new(RecordFilter::of(&console, &topic, &form).await?), query::columns(&form)?);
     let mut tail = LiveTail { console, requester, client, topic, filter, columns, positions };
     // Every record that is produced after the response begins is followed.
     tail.find_ends().await?;
@@ -165,7 +166,7 @@ impl LiveTail {
         }
         // A new decoder for each event finds the schemas that were registered since.
         let scan = LiveScan {
-            decoder: RecordDecoder::new(&self.console, &self.requester, &self.topic, self.filter.formats),
+            decoder: RecordDecoder::new(&self.console, &self.requester, &self.topic, &self.filter.formats),
             filter: self.filter.clone(),
             topic: self.topic.clone(),
             columns: self.columns.clone(),
@@ -218,7 +219,7 @@ impl LiveScan {
             problems.extend(read.err().map(|error| (partition, error.to_string())));
             positions.push((partition, Some(next)));
         }
-        let mut builder = RowBuilder::new(self.decoder, self.columns.clone());
+        let mut builder = RowBuilder::new(self.decoder, self.columns.clone(), self.filter.names.clone());
         for (partition, _, fetched) in arrived {
             let offsets: BTreeSet<i64> =
                 newest.iter().filter(|it| it.1 == *partition).map(|it| it.2).collect();
@@ -230,13 +231,15 @@ impl LiveScan {
         }
         builder.rows.sort_by_key(|row| (row.timestamp, row.partition, row.offset));
         let records = builder.rows.into_iter().map(|row| LiveRecord {
-            row: row.render(&self.topic, &self.columns, self.filter.formats).into_string(),
+            row: row.render(&self.topic, &self.columns, &self.filter.formats).into_string(),
             partition: row.partition,
             offset: row.offset,
             timestamp: row.timestamp,
             key: row.key,
             value: row.value.unwrap_or_else(|| "null".to_owned()),
         });
-        (LiveUpdate { records: records.collect(), problems: problem_lines(&problems), ..update }, positions)
+        let mut problems = problem_lines(&problems);
+        problems.extend(self.filter.names.warning.clone());
+        (LiveUpdate { records: records.collect(), problems, ..update }, positions)
     }
 }

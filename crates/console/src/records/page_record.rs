@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use chronik_client::Client;
 use chronik_http::{ApiError, MemoryLease, MemoryShortfall, Requester, rendering_bytes};
-use chronik_records::{Record, RecordPart};
+use chronik_records::{Record, RecordPart, written_by};
 use chronik_schema_registry::{Decoded, SchemaScope};
 use chronik_schemas::parse_stored_value;
 use serde_json::Value;
 
 use super::formats::RecordFormats;
+use super::packed::PackedFormat;
 use super::problems::PartitionProblems;
 use super::reader::{RangeReader, blocking};
 use super::selection::RecordSelection;
@@ -43,6 +44,8 @@ pub(super) struct RecordContent {
     pub(super) meaning: Option<Decoded>,
     /// The content in the chosen format, or why it does not fit.
     pub(super) formatted: Option<Result<(DisplayFormat, String), String>>,
+    /// The format that was applied without being chosen.
+    pub(super) automatic_format: Option<String>,
 }
 
 impl RecordContent {
@@ -139,19 +142,20 @@ pub(super) async fn read(
     Ok((records, problems))
 }
 
-/// Decodes keys and values with `formats` and the schemas that the principal may read, each to at most [`BYTES_MAX`] in
-/// total.
+/// Decodes keys and values with the schemas that the principal may read, and with `formats` if there are any, each to at
+/// most [`BYTES_MAX`] in total.
 pub(super) async fn decode(
     console: &Console,
     requester: &Requester,
     topic: &str,
-    formats: RecordFormats,
+    formats: Option<&RecordFormats>,
     mut records: Vec<PageRecord>,
 ) -> Result<Vec<PageRecord>, ApiError> {
     for part in [RecordPart::Key, RecordPart::Value] {
         let payload = |record: &mut PageRecord| {
             let content = record.part_mut(part)?;
-            let payload = formats.schema_payload(part, &content.bytes)?;
+            let payload =
+                formats.map_or(Some(&*content.bytes), |it| it.schema_payload(part, &content.bytes))?;
             Some((content.bytes.slice_ref(payload), content.schema_header.clone()))
         };
         let bytes = records.iter_mut().map(|record| payload(record).unwrap_or_default());
@@ -162,8 +166,8 @@ pub(super) async fn decode(
                 content.meaning = decoded;
             }
         }
-        if !formats.is_default_for(part) {
-            records = blocking(move || apply_format(records, part, formats, BYTES_MAX)).await??;
+        if let Some(formats) = formats.cloned() {
+            records = blocking(move || apply_format(records, part, &formats, BYTES_MAX)).await??;
         }
     }
     Ok(records)
@@ -172,21 +176,35 @@ pub(super) async fn decode(
 fn apply_format(
     mut records: Vec<PageRecord>,
     part: RecordPart,
-    formats: RecordFormats,
+    formats: &RecordFormats,
     bytes_max: usize,
 ) -> Result<Vec<PageRecord>, ApiError> {
     let mut size = 0;
     for record in &mut records {
         let key = record.key.as_ref().map(|key| key.bytes.clone());
         let Some(content) = record.part_mut(part) else { continue };
+        let decoded = if formats.is_default_for(part) {
+            let has_no_schema = written_by(&content.bytes, content.schema_header.as_deref()).is_none();
+            let Some((format, decoded)) = PackedFormat::detect(&content.bytes).filter(|_| has_no_schema)
+            else {
+                continue;
+            };
+            content.automatic_format = Some(format.name().to_owned());
+            decoded
+        } else {
+            let by_schema =
+                content.meaning.as_ref().and_then(|it| parse_stored_value(it.json.as_bytes()).ok());
+            let message = formats.message(part).filter(|_| by_schema.is_none());
+            content.automatic_format = message.map(|message| message.name().to_owned());
+            formats.decode(part, &content.bytes, key.as_deref(), by_schema)
+        };
         if size > bytes_max {
             let limit = chronik_status::bytes(bytes_max as u64);
             return Err(bad(format!(
                 "the decoded records exceed {limit}: select fewer, or download JSON lines"
             )));
         }
-        let by_schema = content.meaning.as_ref().and_then(|it| parse_stored_value(it.json.as_bytes()).ok());
-        let decoded = formats.decode(part, &content.bytes, key.as_deref(), by_schema);
+        content.automatic_format.take_if(|_| decoded.is_err());
         content.meaning.take_if(|_| decoded.is_err());
         content.formatted = Some(decoded.map(|json| match json {
             Value::String(text) => (DisplayFormat::Text, text),
@@ -203,11 +221,13 @@ mod tests {
 
     #[test]
     fn a_format_applies_to_all_records_or_fails() {
-        let formats = RecordFormats::of("t", &crate::form::Form::of_query("value_format=short")).unwrap();
+        let formats =
+            RecordFormats::of(&Default::default(), "t", &crate::form::Form::of_query("value_format=short"))
+                .unwrap();
         let value =
             Some(RecordContent { bytes: Bytes::from_static(b"\x12\x67"), ..RecordContent::default() });
         let records = vec![PageRecord { value, ..PageRecord::default() }; 3];
-        let decode = |bytes_max| apply_format(records.clone(), RecordPart::Value, formats, bytes_max);
+        let decode = |bytes_max| apply_format(records.clone(), RecordPart::Value, &formats, bytes_max);
         assert_eq!(decode(12).unwrap()[2].value.as_ref().unwrap().shown(), b"4711");
         assert!(decode(7).is_err());
     }

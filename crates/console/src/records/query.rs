@@ -45,6 +45,29 @@ impl StartPosition {
     }
 }
 
+/// What a column shows.
+#[derive(Clone, Copy)]
+pub(super) enum RecordColumn<'a> {
+    Value,
+    Header(&'a str),
+    /// A path within the value.
+    Field(&'a str),
+}
+
+impl<'a> RecordColumn<'a> {
+    pub(super) fn of(name: &'a str) -> Self {
+        match name.strip_prefix("headers.") {
+            Some(header) => Self::Header(header),
+            None if name == "value" => Self::Value,
+            None => Self::Field(name.strip_prefix("value.").unwrap_or(name)),
+        }
+    }
+
+    pub(super) fn field(self) -> Option<&'a str> {
+        if let Self::Field(path) = self { Some(path) } else { None }
+    }
+}
+
 /// A parsed request for records.
 #[derive(Clone, Debug)]
 pub(super) struct RecordQuery {
@@ -180,7 +203,7 @@ impl QueryLink {
     }
 }
 
-pub(super) fn record_path(topic: &str, partition: i32, offset: i64, formats: RecordFormats) -> String {
+pub(super) fn record_path(topic: &str, partition: i32, offset: i64, formats: &RecordFormats) -> String {
     format!("/console/topics/{topic}/records/{partition}/{offset}{}", formats.query("?"))
 }
 

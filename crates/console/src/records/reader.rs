@@ -29,7 +29,7 @@ const SCANNED_BYTES_MAX: usize = 32 << 20;
 pub(super) const ROUND_TIME: Duration = Duration::from_millis(500);
 
 /// Selected offsets that are at most this far apart are fetched together.
-const NEARBY_OFFSETS: i64 = 1_000;
+pub(super) const NEARBY_OFFSETS: i64 = 1_000;
 
 /// After this many responses without a result, a partition counts as unreadable.
 const ATTEMPTS_MAX: usize = 8;
@@ -111,6 +111,16 @@ impl<'a> RangeReader<'a> {
             }
         }
         Ok(done)
+    }
+
+    /// Fetches the beginning of one range. The inner error says why the partition cannot be read.
+    pub(super) async fn fetch_one(
+        &mut self,
+        partition: i32,
+        range: Range<i64>,
+    ) -> Result<Result<FetchedPartition, String>, ApiError> {
+        let fetched = self.fetch([(partition, range)].into()).await?.pop();
+        Ok(fetched.map_or_else(|| Err("the leader returned no records".to_owned()), |(.., fetched)| fetched))
     }
 
     /// Updates the estimates, and returns the size of the response.

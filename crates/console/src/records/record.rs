@@ -38,7 +38,7 @@ pub(super) async fn show(
     Path((topic, partition, offset)): Path<(String, String, String)>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, PageError> {
-    let formats = RecordFormats::of(&topic, &Form::of_query(&query.unwrap_or_default()))?;
+    let formats = &RecordFormats::of(&console.protobuf, &topic, &Form::of_query(&query.unwrap_or_default()))?;
     let client = client_of(&requester);
     let count = super::reader::partition_count(&client, &requester, &topic).await?;
     let Some(partition) = partition.parse::<i32>().ok().filter(|partition| (0..count).contains(partition))
@@ -64,7 +64,7 @@ pub(super) async fn show(
         let mut selection = RecordSelection::default();
         selection.extend([(partition, offset)]);
         (records, problems) = page_record::read(&client, &topic, &selection, &requester.memory).await?;
-        records = page_record::decode(&console, &requester, &topic, formats, records).await?;
+        records = page_record::decode(&console, &requester, &topic, Some(formats), records).await?;
     }
     let (status, content) = match (records.pop(), problem_lines(&problems).pop()) {
         (Some(record), _) => {
@@ -190,7 +190,11 @@ fn part(topic: &str, part: RecordPart, content: &RecordContent, subjects: &[Subj
     let schema =
         versions.filter(|(_, it)| Some(it.id) == schema_id).min_by_key(|(subject, _)| subject.name != own);
     html! {
-        h3 { (name) @if let Some(id) = schema_id { ", decoded with schema " (id) } }
+        h3 {
+            (name)
+            @if let Some(id) = schema_id { ", decoded with schema " (id) }
+            @if let Some(format) = &content.automatic_format { ", decoded as " (format) }
+        }
         pre data-kind=(kind) { "\n" (text) }
         p.hint {
             (bytes(content.bytes.len() as u64))

@@ -9,7 +9,7 @@ use super::merge::Direction;
 use super::problems::{name_partitions, problem_lines};
 use super::query::{COLUMNS_MAX, QueryLink, RecordQuery, StartPosition};
 use super::selection::RecordSelection;
-use super::{files, rows};
+use super::{export, files, rows};
 use crate::form::Form;
 use crate::page::prose;
 use crate::values::{number, signed, time_of};
@@ -297,9 +297,14 @@ impl SearchResults<'_> {
                     (self.start_note())
                     (hints)
                     (self.columns())
-                    (rows::table(self.topic, &step.rows, &self.query.columns, step.formats))
+                    (rows::table(self.topic, &step.rows, &self.query.columns, &step.formats))
                     div.record-status {
-                        (files::links(self.topic, &self.selection(), !self.has_all(), step.formats))
+                        div {
+                            @if !step.rows.is_empty() || step.is_paused {
+                                (export::link(self.topic, self.form, self.query, self.is_filtered))
+                            }
+                            (files::links(self.topic, &self.selection(), !self.has_all(), &step.formats))
+                        }
                         @if step.rows.len() > 10 { (self.pages("Pages, below the table")) }
                     }
                 }

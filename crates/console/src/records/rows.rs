@@ -3,12 +3,13 @@
 use std::collections::HashMap;
 
 use chronik_records::{Record, RecordPart};
+use chronik_search::FieldNames;
 use maud::{Html, html};
 use serde_json::Value;
 
 use super::filter::{DecodedPart, RecordDecoder};
 use super::formats::RecordFormats;
-use super::query::COLUMN_BYTES_MAX;
+use super::query::{COLUMN_BYTES_MAX, RecordColumn};
 use crate::values::{DisplayFormat, readable, signed, time_of};
 
 /// The characters shown of a key or a field, and of a value or a key with fields.
@@ -21,6 +22,9 @@ const PARSED_BYTES_MAX: usize = 1 << 20;
 /// The most fields that are suggested as columns, and their greatest depth.
 const SUGGESTIONS_MAX: usize = 24;
 const SUGGESTED_DEPTH_MAX: usize = 4;
+
+/// Stands for the fields of a value that is not parsed.
+pub(super) const TOO_LARGE: &str = "(value too large)";
 
 /// One row of the table.
 #[derive(Clone, Debug, Default)]
@@ -42,20 +46,21 @@ pub(super) struct RecordRow {
 
 /// Collects rows, on a blocking thread.
 pub(super) struct RowBuilder {
-    decoder: RecordDecoder,
+    pub(super) decoder: RecordDecoder,
     columns: Vec<String>,
+    names: FieldNames,
     pub(super) rows: Vec<RecordRow>,
 }
 
 impl RowBuilder {
-    pub(super) fn new(decoder: RecordDecoder, columns: Vec<String>) -> Self {
-        Self { decoder, columns, rows: Vec::new() }
+    pub(super) fn new(decoder: RecordDecoder, columns: Vec<String>, names: FieldNames) -> Self {
+        Self { decoder, columns, names, rows: Vec::new() }
     }
 
     /// Adds a record. Returns true, to continue a visit.
     pub(super) fn add(&mut self, partition: i32, record: &Record<'_>) -> bool {
         let [key, value] = [RecordPart::Key, RecordPart::Value].map(|part| self.decoder.decode(record, part));
-        self.rows.push(RecordRow::of(partition, record, (key, value), &self.columns));
+        self.rows.push(RecordRow::of(partition, record, (key, value), &self.columns, &self.names));
         true
     }
 }
@@ -67,6 +72,7 @@ impl RecordRow {
         record: &Record<'_>,
         (key, value): (DecodedPart, DecodedPart),
         columns: &[String],
+        names: &FieldNames,
     ) -> Self {
         let (key_mismatch, value_mismatch) = (key.as_ref().err().cloned(), value.as_ref().err().cloned());
         let (key, value) = (key.unwrap_or_default(), value.unwrap_or_default());
@@ -89,16 +95,15 @@ impl RecordRow {
         let is_unparsed = value.is_none() && record.value.is_some_and(|raw| raw.len() > PARSED_BYTES_MAX);
         let json = value
             .or_else(|| chronik_schemas::parse_stored_value(record.value.filter(|_| !is_unparsed)?).ok());
-        let cell = |column: &String| match column.strip_prefix("headers.") {
-            Some(name) => Some(line(
+        let cell = |column: &String| match RecordColumn::of(column) {
+            RecordColumn::Header(name) => Some(line(
                 record.headers.find_last(name.as_bytes())?.value.unwrap_or(b"null"),
                 CELL_CHARACTERS,
             )),
-            None if column == "value" => Some(row.value.clone().unwrap_or_else(|| "null".to_owned())),
-            None if is_unparsed => Some("(value too large)".to_owned()),
-            None => {
-                let mut values = Vec::new();
-                select(json.as_ref()?, column.strip_prefix("value.").unwrap_or(column), &mut values);
+            RecordColumn::Value => Some(row.value.clone().unwrap_or_else(|| "null".to_owned())),
+            RecordColumn::Field(_) if is_unparsed => Some(TOO_LARGE.to_owned()),
+            RecordColumn::Field(field) => {
+                let values = field_values(json.as_ref()?, field, names, CELL_CHARACTERS);
                 let texts: Vec<String> =
                     values.into_iter().map(|value| json_line(value, CELL_CHARACTERS)).collect();
                 (!texts.is_empty()).then(|| shortened(&texts.join(", "), CELL_CHARACTERS))
@@ -119,7 +124,7 @@ impl RecordRow {
         self.cells.get(column).is_some_and(Option::is_some)
     }
 
-    pub(super) fn render(&self, topic: &str, columns: &[String], formats: RecordFormats) -> Html {
+    pub(super) fn render(&self, topic: &str, columns: &[String], formats: &RecordFormats) -> Html {
         html! {
             tr.record {
                 td.record-time { (time_of(self.timestamp)) }
@@ -150,7 +155,7 @@ fn text_or(text: Option<&str>, absent: &str) -> Html {
 }
 
 /// Renders the table. Live mode fills it, so it is only hidden if it is empty.
-pub(super) fn table(topic: &str, rows: &[RecordRow], columns: &[String], formats: RecordFormats) -> Html {
+pub(super) fn table(topic: &str, rows: &[RecordRow], columns: &[String], formats: &RecordFormats) -> Html {
     html! {
         div.scroll {
             table #records .records hidden[rows.is_empty()] {
@@ -207,10 +212,16 @@ fn list_fields(json: &Value, path: &str, depth: usize, fields: &mut Vec<String>)
     }
 }
 
-/// Adds the first values at a dotted path, which passes through arrays. Member names may contain dots too.
-fn select<'j>(json: &'j Value, path: &str, values: &mut Vec<&'j Value>) {
-    let mut pending = vec![(json, path)];
-    while let Some((json, path)) = pending.pop().filter(|_| values.len() < CELL_CHARACTERS) {
+/// Returns about `limit` values of a field, whose dotted path passes through arrays. Member names may contain dots too.
+pub(super) fn field_values<'j>(
+    json: &'j Value,
+    field: &str,
+    names: &FieldNames,
+    limit: usize,
+) -> Vec<&'j Value> {
+    let mut values = Vec::new();
+    let mut pending: Vec<_> = names.paths_of(field).map(|path| (json, path)).collect();
+    while let Some((json, path)) = pending.pop().filter(|_| values.len() < limit) {
         match json {
             Value::Array(items) => pending.extend(items.iter().rev().map(|item| (item, path))),
             Value::Object(members) => {
@@ -222,6 +233,7 @@ fn select<'j>(json: &'j Value, path: &str, values: &mut Vec<&'j Value>) {
             _ => {}
         }
     }
+    values
 }
 
 fn json_line(json: &Value, characters: usize) -> String {
@@ -266,7 +278,13 @@ mod tests {
         let bytes = builder.finish().unwrap();
         let records = Batch::parse(&bytes).unwrap().records(usize::MAX).unwrap();
         let columns: Vec<String> = columns.iter().map(|name| (*name).to_owned()).collect();
-        RecordRow::of(0, &records.iter().next().unwrap().unwrap(), (Ok(None), Ok(None)), &columns)
+        RecordRow::of(
+            0,
+            &records.iter().next().unwrap().unwrap(),
+            (Ok(None), Ok(None)),
+            &columns,
+            &FieldNames::default(),
+        )
     }
 
     #[test]
@@ -292,7 +310,7 @@ mod tests {
             );
             assert!(row.fields.len() <= 2 * SUGGESTIONS_MAX);
             assert!(
-                row.render("t", &["value".to_owned(), "a".to_owned()], RecordFormats::default())
+                row.render("t", &["value".to_owned(), "a".to_owned()], &RecordFormats::default())
                     .into_string()
                     .len()
                     < 4 << 10

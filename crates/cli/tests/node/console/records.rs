@@ -47,7 +47,7 @@ fn walk(node: &Node, mut current: String, label: &str) -> (Vec<Vec<(i32, i64)>>,
     (pages, current)
 }
 
-fn produce(node: &Node, args: &[&str], lines: String) {
+pub(super) fn produce(node: &Node, args: &[&str], lines: String) {
     let sent = node.admin_with_input(&[&["produce", "t"], args].concat(), lines);
     assert!(sent.status.success(), "{}", stderr(&sent));
 }
@@ -156,6 +156,7 @@ fn an_offline_partition_is_named_and_the_others_are_shown() {
             let alone = page(&nodes[0], &format!("?partition={offline}"));
             assert!(alone.contains("No records could be read") && !alone.contains("0 offsets"), "{alone}");
             assert_eq!(get(&nodes[0], &format!("{RECORDS}/{offline}/0")).status, 503);
+            assert_eq!(get(&nodes[0], &link(&found, ">Download all matches as CSV<")).status, 503);
             break;
         }
         assert!(Instant::now() < deadline, "{found}");
