@@ -251,7 +251,7 @@ fn known_gaps_are_neither_ready_nor_dropped() {
         gaps.add(2..10, true, [0..3, 4..6].into_iter());
     }
     gaps.add(10..14, true, std::iter::once(11..14));
-    assert_eq!([2..20, 7..12, 14..3].map(|offsets| gaps.records_in(offsets)), [12, 1, 0]);
+    assert_eq!([2..20, 7..12, 8..8].map(|offsets| gaps.records_in(offsets)), [12, 1, 0]);
     partition.delete_before(12);
     assert_eq!(partition.totals().deleted, 4);
     assert_eq!([true, false].map(|level| partition.unread_gaps.next_offset(12, level)), [Some(14), Some(12)]);
