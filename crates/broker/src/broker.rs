@@ -57,6 +57,7 @@ use crate::requests::{Requests, TraceSink};
 use crate::shared_topic::SharedTopic;
 use crate::status::StatusReporter;
 use crate::tiering::TieringAdapter;
+use crate::traffic::TrafficMeter;
 
 /// A node's broker, shared by all of its connections.
 pub struct Broker {
@@ -254,6 +255,7 @@ impl Broker {
                 schemas: Arc::default(),
                 served_versions: api::served_versions(),
                 requests: Arc::new(Requests::new(node.clone(), served, settings.fixed.slow_request_ms)),
+                traffic: TrafficMeter::new(node.clone(), replicas.clone()),
                 fetches: Arc::new(Fetches::new(
                     node.clone(),
                     settings.clone(),
@@ -449,6 +451,11 @@ impl Broker {
     /// Returns the traffic produced to and fetched from this node since startup.
     pub fn traffic(&self) -> Traffic {
         self.parts.replicas.traffic()
+    }
+
+    /// Returns the node's recent traffic by topic, partition, client and principal.
+    pub fn traffic_meter(&self) -> &TrafficMeter {
+        &self.parts.traffic
     }
 
     /// Audits an applied or rejected change of an HTTP request.

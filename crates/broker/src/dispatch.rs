@@ -32,7 +32,7 @@ impl KafkaConnection {
 }
 
 fn dispatch(connection: &Arc<KafkaConnection>, frame: Bytes) -> Outcome {
-    let KafkaConnection { parts, context } = &**connection;
+    let KafkaConnection { parts, context, .. } = &**connection;
     if context.expects_bare_message() {
         return api::bare_message(parts, context, frame);
     }

@@ -31,6 +31,7 @@ mod shared_topic;
 mod status;
 mod throttling;
 mod tiering;
+mod traffic;
 
 pub use administration::{UserGroupAdmin, UserGroupError};
 pub use api::joining::NOT_JOINED;
@@ -57,3 +58,4 @@ pub use outcome::{Outcome, Response};
 pub use peer_handler::{BrokerPeerHandler, ExternalCallHandler};
 pub use requests::{ProduceTrace, TraceSink};
 pub use shared_topic::{Bookmark, SharedRead, SharedTopic, SharedTopicError};
+pub use traffic::{TRAFFIC_INTERVAL, TrafficMeter};

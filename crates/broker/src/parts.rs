@@ -25,6 +25,7 @@ use crate::fetches::Fetches;
 use crate::requests::Requests;
 use crate::schemas::SchemaChecks;
 use crate::status::StatusReporter;
+use crate::traffic::TrafficMeter;
 
 /// The components of the broker.
 pub(crate) struct Parts {
@@ -46,6 +47,8 @@ pub(crate) struct Parts {
     pub(crate) client_metrics: Arc<ClientMetrics>,
     /// Request metrics and logging.
     pub(crate) requests: Arc<Requests>,
+    /// Recent traffic by topic, partition, client and principal.
+    pub(crate) traffic: TrafficMeter,
     /// The committed metadata, and the way to change it.
     pub(crate) metadata: Arc<Metadata>,
     /// The cluster's nodes as presented to clients.

@@ -285,6 +285,7 @@ impl Search {
         Ok(RecordsResponse {
             topic: topic.name,
             partition,
+            payload_bytes: read.records.iter().map(RawRecord::payload_bytes).sum(),
             records: read.records.into_iter().map(render::record).collect(),
             next_offset: read.next_offset,
             log_start_offset: read.log_start,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId, SchemaName, TopicId};
+use chronik_http::Requester;
 use chronik_schemas::ParsedSchema;
 
 /// A topic of the cluster.
@@ -145,6 +146,9 @@ pub trait SearchHost: Send + Sync + 'static {
     fn restricts_schemas(&self) -> bool {
         false
     }
+
+    /// Counts the bytes and records that an HTTP client has read from a partition.
+    fn count_read(&self, _: &Requester, _topic: &str, _partition: i32, _bytes: u64, _records: u64) {}
 
     /// Sends `payload` to another node's [`Search::handle_peer_call`](crate::Search::handle_peer_call). The error is a message.
     fn call(&self, node: NodeId, payload: Bytes, timeout: Duration) -> BoxFuture<Result<Bytes, String>>;

@@ -211,11 +211,13 @@ async fn records(
         return Err(bad("bad_limit", format!("invalid limit {limit}: expected 1 to {RECORDS_MAX}")));
     }
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    search
+    let read = search
         .charging(&caller.memory)
         .records(&topic, partition, from, limit, caller.rights.read_bytes_max(), query.base64)
-        .await
-        .map(|read| stream_json(read, &caller.memory))
+        .await?;
+    let index = i32::try_from(partition).unwrap_or(i32::MAX);
+    search.host.count_read(&caller, &topic, index, read.payload_bytes, read.records.len() as u64);
+    Ok(stream_json(read, &caller.memory))
 }
 
 async fn key(

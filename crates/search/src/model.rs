@@ -193,6 +193,9 @@ pub struct RecordsResponse {
     pub log_start_offset: i64,
     /// The offset after the last committed record.
     pub high_watermark: i64,
+    /// The size of the records' keys, values and headers, which counts as traffic.
+    #[serde(skip)]
+    pub payload_bytes: u64,
 }
 
 /// The latest record of a key.

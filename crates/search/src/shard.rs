@@ -109,10 +109,18 @@ pub(crate) struct RawRecord {
 impl RawRecord {
     /// Estimates the memory of the record until its response is serialized.
     pub(crate) fn memory_bytes(&self) -> usize {
-        let headers = self.headers.iter().flat_map(|(name, value)| value.iter().chain([name]));
-        let parts = self.key.iter().chain(&self.value).chain(headers);
         let base64 = self.base64.as_ref().map_or(0, |exact| exact.bytes());
-        self.bytes() + base64 + parts.map(|part| rendering_bytes(part)).sum::<usize>()
+        self.bytes() + base64 + self.parts().map(|part| rendering_bytes(part)).sum::<usize>()
+    }
+
+    /// Returns the size of the key, the value and the headers.
+    pub(crate) fn payload_bytes(&self) -> u64 {
+        self.parts().map(|part| part.len() as u64).sum()
+    }
+
+    fn parts(&self) -> impl Iterator<Item = &Vec<u8>> {
+        let headers = self.headers.iter().flat_map(|(name, value)| value.iter().chain([name]));
+        self.key.iter().chain(&self.value).chain(headers)
     }
 
     /// Returns the record's cost towards the response limits: its size, but at least 8 bytes per JSON value, because a

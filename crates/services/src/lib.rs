@@ -23,6 +23,7 @@ mod search;
 mod sessions;
 mod setting_digests;
 mod sso;
+mod traffic;
 
 pub use lifecycle::{NodeStarter, start_node};
 pub use metrics::{metric_sections, metrics_document};

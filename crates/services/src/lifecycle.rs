@@ -146,6 +146,7 @@ impl RunningServices for StartedServices {
         let HttpServices { broker, history, .. } = &self.http;
         vec![
             console::spawn_history(broker.clone(), history.clone()),
+            crate::traffic::spawn_sampling(broker.clone()),
             setting_digests::spawn(broker.clone()),
             console::spawn_lags(broker.clone(), history.clone()),
         ]

@@ -93,6 +93,7 @@ pub(crate) fn router(services: &HttpServices, status: Arc<dyn NodeStatus>, optio
         .map(|spec| StartupApply::new(spec, broker.clone(), status.clone(), registry.clone()));
     let mut routes = vec![
         crate::remote_storage::routes(broker, apply),
+        crate::traffic::routes(broker),
         crate::link_routes::routes(broker),
         crate::access_routes::routes(broker),
         crate::sso::routes(broker, sso.as_ref().map(|sso| &*sso.service)),

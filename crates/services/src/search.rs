@@ -8,6 +8,7 @@ use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId, SchemaName, TopicId, Transport};
 use chronik_broker::{BESIDE_BROKER, Broker, CommittedError};
 use chronik_config::NodeConfig;
+use chronik_http::{CLIENT_ID, Requester};
 use chronik_log::ReadError;
 use chronik_meta::{Image, Topic};
 use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope};
@@ -120,6 +121,17 @@ impl SearchHost for BrokerHost {
 
     fn restricts_schemas(&self) -> bool {
         self.broker.enforces_acls()
+    }
+
+    fn count_read(&self, requester: &Requester, topic: &str, partition: i32, bytes: u64, records: u64) {
+        self.broker.traffic_meter().count_read(
+            &requester.principal,
+            CLIENT_ID,
+            topic,
+            partition,
+            bytes,
+            records,
+        );
     }
 
     fn call(&self, node: NodeId, payload: Bytes, timeout: Duration) -> BoxFuture<Result<Bytes, String>> {

@@ -6,6 +6,7 @@
 //! | `GET /v1/cluster/lag` with `topic=NAME`, `all=true`, `limit=N` | [`LagReport`] |
 //! | `GET /v1/cluster/safe-to-stop` with `node=ID` | [`StopCheck`]; 409 if it is not safe |
 //! | `GET /v1/cluster/balance` | [`BalanceReport`] |
+//! | `GET /v1/cluster/traffic` with `sort=FIGURE`, `limit=N` | [`TrafficReport`] |
 //! | `POST /v1/cluster/promote` with a [`PromoteRequest`] | [`PromoteResponse`]; 409: a [`Refusal`] |
 //!
 //! Nodes produce these types, `chronik cluster` displays them, and other programs may read them. Fields are therefore
@@ -28,6 +29,7 @@ mod stop;
 mod storage;
 mod text;
 mod topic;
+mod traffic;
 mod upgrade;
 
 pub use access::{
@@ -65,4 +67,8 @@ pub use storage::{
 };
 pub use text::{bytes, count, duration, names};
 pub use topic::TopicSummary;
+pub use traffic::{
+    NodeTraffic, TRAFFIC_ROWS_MAX, TrafficOrder, TrafficRates, TrafficReport, TrafficRow, TrafficSource,
+    TrafficTable,
+};
 pub use upgrade::{FeatureStatus, UpgradeStatus};

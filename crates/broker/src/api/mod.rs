@@ -195,7 +195,7 @@ macro_rules! serve {
 
 serve! {
     Produce 3..=13, p00_produce(connection), each, unrecorded;
-    Fetch 4..=18, p01_fetch(fetches, quotas), each, unrecorded;
+    Fetch 4..=18, p01_fetch(fetches, quotas, connection), each, unrecorded;
     ListOffsets 1..=11, p02_list_offsets(replicas, cluster), each, unrecorded;
     Metadata 0..=13, p03_metadata(cluster, administration, groups, transactions, quotas), each, unrecorded;
     OffsetCommit 2..=10, p08_offset_commit(replicas, groups), each, recorded(metadata);
@@ -257,7 +257,7 @@ serve! {
     DescribeTopicPartitions 0..=0, p75_describe_topic_partitions(cluster), each, unrecorded;
     ShareGroupHeartbeat 1..=1, p76_share_group_heartbeat(groups), each, unrecorded;
     ShareGroupDescribe 1..=1, p77_share_group_describe(groups), each, unrecorded;
-    ShareFetch 1..=2, p78_share_fetch(shares, cluster, quotas), each, unrecorded;
+    ShareFetch 1..=2, p78_share_fetch(shares, cluster, quotas, connection), each, unrecorded;
     ShareAcknowledge 1..=2, p79_share_acknowledge(shares, cluster), each, unrecorded;
     AddRaftVoter 0..=1, p80_add_raft_voter(metadata), cluster Alter, recorded;
     RemoveRaftVoter 0..=0, p81_remove_raft_voter(metadata), cluster Alter, recorded;

@@ -56,6 +56,8 @@ use crate::outcome::Outcome;
 use crate::schemas::{SchemaReferences, SchemaRejections, SchemaValidation};
 
 pub(crate) fn handle(call: &Call<'_>, request: ProduceRequest, connection: &Arc<KafkaConnection>) -> Outcome {
+    // Later steps count without the request's header.
+    connection.traffic(call.client_id.as_ref());
     let Some(acks) = Acks::from_wire(request.acks) else {
         return reject_all(call, request, connection, ErrorCode::InvalidRequiredAcks);
     };

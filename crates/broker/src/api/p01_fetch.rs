@@ -28,6 +28,7 @@ use chronik_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use chronik_security::quotas::QuotaManager;
 
 use crate::call::{Call, Responder};
+use crate::connection::KafkaConnection;
 use crate::fetches::{FINAL_EPOCH, FetchParams, FetchSession, INITIAL_EPOCH, PartitionRef, TopicRef};
 use crate::fetches::{Fetch, FetchClient, FetchLimits, FetchPhase, Fetches};
 use crate::outcome::{Outcome, Response};
@@ -42,6 +43,7 @@ pub(crate) fn handle(
     request: FetchRequest,
     fetches: &Arc<Fetches>,
     quotas: &Arc<QuotaManager>,
+    connection: &KafkaConnection,
 ) -> Outcome {
     let max_bytes = usize::try_from(request.max_bytes.min(fetches.settings.fixed.fetch_max_bytes))
         .unwrap_or(0)
@@ -56,6 +58,7 @@ pub(crate) fn handle(
         version: call.version,
         rack: request.rack_id.clone(),
         requester: call.requester.later(),
+        traffic: connection.traffic(call.client_id.as_ref()).clone(),
     };
     let mut fetch = match open(fetches, request, consumer, limits) {
         Ok(fetch) => fetch,

@@ -35,6 +35,7 @@ use super::share_requests::{
 };
 use crate::call::Call;
 use crate::cluster::{Address, Cluster};
+use crate::connection::KafkaConnection;
 use crate::outcome::Outcome;
 
 /// The `share_acquire_mode` in which `max_records` is a strict limit.
@@ -48,7 +49,9 @@ pub(crate) fn handle(
     shares: &Arc<ShareGroups>,
     cluster: &Arc<Cluster>,
     quotas: &Arc<QuotaManager>,
+    connection: &KafkaConnection,
 ) -> Outcome {
+    let traffic = connection.traffic(call.client_id.as_ref()).clone();
     let named = request.topics.iter().flat_map(|topic| {
         topic
             .partitions
@@ -125,6 +128,8 @@ pub(crate) fn handle(
             match outcome {
                 Err(error) => (result.error_code, result.error_message) = wire_error(error.into()),
                 Ok(delivery) => {
+                    let (bytes, records) = delivery.size();
+                    traffic.counters.add_out(bytes, records);
                     result.records = Some(delivery.records);
                     result.acquired_records = (delivery.acquired.iter())
                         .map(|range| AcquiredRecords {
@@ -142,6 +147,7 @@ pub(crate) fn handle(
             }
         }
         for (key, _) in results.iter().filter(|(_, result)| result.error_code != 0) {
+            traffic.counters.add_fetch_error();
             if let Some(topic) = replicas.topics().by_id(key.topic_id) {
                 topic.traffic.of(key.partition).add_fetch_error();
             }

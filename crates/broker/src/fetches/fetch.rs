@@ -25,6 +25,7 @@ use super::session::{
 };
 use crate::cluster::{Address, LeaderHints, is_shown};
 use crate::old_errors::code_in;
+use crate::traffic::ConnectionTraffic;
 
 /// The limits of one fetch.
 #[derive(Clone, Copy, Debug)]
@@ -73,6 +74,8 @@ pub(crate) struct FetchClient {
     pub(crate) rack: Str,
     /// The principal and its permissions.
     pub(crate) requester: OwnedRequestContext,
+    /// The counters of its connection.
+    pub(crate) traffic: Arc<ConnectionTraffic>,
 }
 
 /// A fetch in progress.
@@ -324,6 +327,7 @@ impl Fetch {
     fn count(&self, parts: &[FetchedPartition], bytes: usize) {
         self.shared.replicas.counters().fetched_bytes.inc_by(bytes as u64);
         let is_balanced = self.shared.replicas.balancing().counts_fetches();
+        let mut records = 0;
         for part in parts {
             if part.data.error_code != 0 {
                 self.count_error(&part.reference);
@@ -331,15 +335,20 @@ impl Fetch {
                 && let Some(partition) = part.partition()
             {
                 partition.traffic.add_out(part.bytes as u64, part.records);
+                records = part.records.saturating_add(records);
                 if is_balanced {
                     partition.fetched_bytes.fetch_add(part.bytes as u64, Ordering::Relaxed);
                 }
             }
         }
+        if bytes > 0 {
+            self.consumer.traffic.counters.add_out(bytes as u64, records);
+        }
     }
 
     #[cold]
     fn count_error(&self, reference: &PartitionRef) {
+        self.consumer.traffic.counters.add_fetch_error();
         let topic = match &reference.topic {
             TopicRef::Name(name) => self.shared.replicas.topics().by_name(name),
             TopicRef::Id(id) => self.shared.replicas.topics().by_id(*id),

@@ -14,6 +14,7 @@ use chronik_protocol::messages::incremental_alter_configs::{
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use chronik_protocol::messages::share_fetch::{self, ShareFetchRequest};
 use chronik_records::{BatchBuilder, BatchOptions};
+use chronik_status::{TrafficOrder, TrafficReport, TrafficTable};
 
 use crate::common::{TestBroker, connection};
 
@@ -143,5 +144,63 @@ async fn only_the_busiest_topics_have_series() {
         ["appended_records_total{topic=\"d\"} 5", "appended_records_total{topic=\"a\"} 0"]
     );
     assert_eq!(series(&broker, "omitted").await, ["omitted 2"]);
+    broker.stop().await;
+}
+
+/// Returns each row as its names, its records in and out, and its errors.
+fn rows(report: &TrafficReport, table: &TrafficTable) -> Vec<String> {
+    let count = |rate: f64| (rate * report.window_ms() as f64 / 1_000.0).round();
+    let rows = table.rows.iter().map(|row| {
+        let (source, rates) = (row.source.clone(), &row.per_second);
+        let names = [
+            source.topic,
+            source.partition.map(|index| index.to_string()),
+            source.client_id,
+            source.principal,
+        ];
+        let names = Vec::from_iter(names.into_iter().flatten()).join(" ");
+        format!("{names}: {} {} {}", count(rates.records_in), count(rates.records_out), count(rates.errors()))
+    });
+    rows.collect()
+}
+
+#[tokio::test]
+async fn recent_traffic_is_ranked_and_then_forgotten() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(directory.path(), &[]).await;
+    let (id, _) = (create(&broker, "orders").await, create(&broker, "wages").await);
+    let (alice, bob, meter) = (connection("alice"), connection("bob"), broker.broker.traffic_meter());
+    for (client_id, topic, partition) in [("app", "orders", 1), ("app", "orders", 1), ("cron", "wages", 0)] {
+        broker.respond(&alice, Some(client_id), 9, &produce(topic, partition, -1)).await;
+    }
+    meter.sample();
+    broker.respond(&bob, Some("app"), 11, &fetch("orders", 1, 0)).await;
+    broker.respond(&bob, Some("app"), 2, &share_fetch(&broker, id, 1).await).await;
+    broker.respond(&bob, None, 2, &share_fetch(&broker, id, 9).await).await;
+    broker.respond(&bob, None, 11, &fetch("missing", 0, 0)).await;
+    broker.respond(&bob, None, 9, &produce("missing", 0, 1)).await;
+
+    let report = meter.report(TrafficOrder::Bytes, 10, &|topic| topic == "orders");
+    assert_eq!(rows(&report, &report.topics), ["orders: 10 13 1"]);
+    assert_eq!(rows(&report, &report.partitions), ["orders 1: 10 13 0"]);
+    assert_eq!(
+        rows(&report, &report.clients),
+        ["app User:bob: 0 13 0", "app User:alice: 10 0 0", "cron User:alice: 5 0 0", " User:bob: 0 0 3"]
+    );
+    let report = meter.report(TrafficOrder::RecordsIn, 1, &|_| true);
+    assert_eq!(rows(&report, &report.principals), ["User:alice: 15 0 0"]);
+    assert!(report.principals.has_more && !report.principals.is_approximate);
+    let report = meter.report_topic("wages", TrafficOrder::Bytes, 10);
+    assert_eq!(rows(&report, &report.partitions), ["wages 0: 5 0 0"]);
+    assert_eq!((report.total(), report.clients.rows.len()), (report.topics.rows[0].per_second, 0));
+
+    meter.sample();
+    meter.sample();
+    let report = meter.report(TrafficOrder::Bytes, 10, &|topic| !topic.starts_with("__"));
+    assert_eq!(rows(&report, &report.topics), ["orders: 0 13 1"]);
+    assert_eq!(rows(&report, &report.principals), ["User:bob: 0 13 3"]);
+    meter.sample();
+    assert_eq!(meter.report(TrafficOrder::Bytes, 10, &|_| true).principals.rows, []);
+    assert_eq!(totals(&broker, "wages").await, [BYTES, 5, 0, 0, 0, 0]);
     broker.stop().await;
 }

@@ -7,7 +7,7 @@ use chronik_base::ErrorCode;
 use chronik_context::text::arc;
 use chronik_coordination::transactions::{AppendResultSlot, TransactionalAppend};
 use chronik_partitions::{
-    Acks, AppendTime, BatchSender, Partition, ProduceWait, ProduceWaiter, Topic, WriteSource,
+    Acks, AppendTime, BatchSender, Partition, ProduceWait, ProduceWaiter, Topic, TrafficCounters, WriteSource,
 };
 use chronik_protocol::Str;
 use chronik_protocol::messages::produce::{
@@ -32,6 +32,7 @@ const JOINS_FROM: i16 = 12;
 pub(super) struct BatchAppender<'a> {
     parts: &'a Parts,
     client: &'a ConnectionContext,
+    traffic: Option<&'a TrafficCounters>,
     version: i16,
     acks: Acks,
     timeout_ms: i32,
@@ -60,6 +61,7 @@ impl<'a> BatchAppender<'a> {
         Self {
             parts: &connection.parts,
             client: &connection.context,
+            traffic: connection.known_traffic(),
             version,
             acks,
             timeout_ms: request.timeout_ms,
@@ -113,6 +115,10 @@ impl<'a> BatchAppender<'a> {
             Ok(batch) => batch,
             Err(error) => return self.reject(partition.index, error, waiter),
         };
+        // The client has caused this load, whatever becomes of the batch.
+        if let Some(traffic) = self.traffic {
+            traffic.add_in(batch.size() as u64, batch.count() as u64);
+        }
         if partition.write_source() == WriteSource::Link {
             return self.forward(partition, &records, waiter);
         }

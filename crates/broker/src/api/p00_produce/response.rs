@@ -141,6 +141,9 @@ pub(super) fn count_errors(connection: &KafkaConnection, response: &ProduceRespo
     for topic in &response.responses {
         let known = topic_of(&connection.parts.replicas, topic, version);
         for failed in topic.partition_responses.iter().filter(|partition| partition.error_code != 0) {
+            if let Some(client) = connection.known_traffic() {
+                client.add_produce_error();
+            }
             if let Some(known) = &known {
                 known.traffic.of(failed.index).add_produce_error();
             }
