@@ -8,7 +8,7 @@ use chronik_base::{BoxFuture, CallError, NodeId};
 use chronik_http::{ApiError, Requester};
 use chronik_status::{
     AclExplainRequest, AclExplanation, ClusterStatus, LinkDescription, LinkStatus, RemoteStatus,
-    TopicSummary, UserGroupChanges, UserGroupList, UserGroupOutcome,
+    TopicSummary, TrafficOrder, TrafficReport, UserGroupChanges, UserGroupList, UserGroupOutcome,
 };
 
 use crate::samples::{LedTopic, MetricsSample};
@@ -74,6 +74,9 @@ pub trait ConsoleBackend: Send + Sync + 'static {
 
     /// Returns the partitions that this node leads, of the topics whose names pass `is_selected`.
     fn led_topics(&self, is_selected: &dyn Fn(&str) -> bool) -> Vec<LedTopic>;
+
+    /// Returns this node's recent traffic, or that of one topic. It blocks, and ignores ACLs.
+    fn traffic(&self, order: TrafficOrder, topic: Option<&str>) -> TrafficReport;
 
     /// Sends a request to another node's [`handle_peer_call`](crate::handle_peer_call).
     fn call(&self, node: NodeId, request: &[u8], timeout: Duration) -> BoxFuture<Result<Bytes, CallError>>;

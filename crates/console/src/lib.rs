@@ -36,6 +36,7 @@ mod state;
 mod storage;
 mod topic;
 mod topics;
+mod traffic;
 mod transactions;
 mod user_groups;
 mod values;
@@ -89,6 +90,7 @@ pub fn routes(
         storage::add,
         topic::add,
         topics::add,
+        traffic::add,
         transactions::add,
         user_groups::add,
     ];

@@ -79,6 +79,7 @@ async fn report_and_topics(
         node: sees_cluster,
         busiest,
         topics: if busiest { Vec::new() } else { names(&topics) },
+        traffic: None,
     };
     let report = ClusterReport::collect(console, &request).await;
     let mut rows = ranked(&topics, &report);

@@ -17,6 +17,7 @@ const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; i
 pub(crate) enum MenuSection {
     Overview,
     Topics,
+    Traffic,
     Groups,
     Transactions,
     Schemas,
@@ -28,9 +29,10 @@ pub(crate) enum MenuSection {
 }
 
 impl MenuSection {
-    const ALL: [(MenuSection, &'static str, &'static str); 10] = [
+    const ALL: [(MenuSection, &'static str, &'static str); 11] = [
         (MenuSection::Overview, "/console", "Overview"),
         (MenuSection::Topics, "/console/topics", "Topics"),
+        (MenuSection::Traffic, "/console/traffic", "Traffic"),
         (MenuSection::Groups, "/console/groups", "Groups"),
         (MenuSection::Transactions, "/console/transactions", "Transactions"),
         (MenuSection::Schemas, "/console/schemas", "Schemas"),
@@ -48,7 +50,12 @@ impl MenuSection {
             Self::Nodes | Self::Storage | Self::Links => on_cluster(Right::Describe),
             Self::Access => on_cluster(Right::Describe) || on_cluster(Right::DescribeConfigs),
             Self::Audit => !requester.rights.is_audit_topic_denied(),
-            Self::Overview | Self::Topics | Self::Groups | Self::Transactions | Self::Schemas => true,
+            Self::Overview
+            | Self::Topics
+            | Self::Traffic
+            | Self::Groups
+            | Self::Transactions
+            | Self::Schemas => true,
         }
     }
 }

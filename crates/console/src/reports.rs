@@ -9,13 +9,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chronik_base::{CallError, NodeId};
-use chronik_status::ClusterStatus;
-use maud::{Html, Output, ToHtml, html};
+use chronik_status::{ClusterStatus, TrafficOrder, TrafficReport};
+use maud::{Html, html};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 use crate::backend::ConsoleBackend;
-use crate::charts::per_second;
 use crate::samples::{AgedSample, MetricsHistory, MetricsSample, Rates, TopicActivity};
 use crate::state::Console;
 
@@ -23,7 +22,7 @@ use crate::state::Console;
 const TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Why a node that is up may have no report.
-const OLDER_VERSION: &str = "runs an older version";
+pub(crate) const OLDER_VERSION: &str = "runs an older version";
 
 /// The maximum number of topics in a report.
 pub(crate) const TOPICS_MAX: usize = 200;
@@ -37,6 +36,16 @@ pub(crate) struct ReportRequest {
     /// The node's busiest topics, instead of `topics`.
     pub(crate) busiest: bool,
     pub(crate) topics: Vec<String>,
+    pub(crate) traffic: Option<TrafficRequest>,
+}
+
+/// Requests a node's recent traffic.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct TrafficRequest {
+    pub(crate) order: TrafficOrder,
+    /// Only this topic, and no clients.
+    pub(crate) topic: Option<String>,
 }
 
 /// What only a node itself knows.
@@ -49,6 +58,8 @@ pub(crate) struct NodeReport {
     pub(crate) samples: Vec<AgedSample>,
     /// The partitions that it leads, by topic.
     topics: Vec<(String, TopicActivity)>,
+    /// A node of an older version omits it.
+    pub(crate) traffic: Option<TrafficReport>,
 }
 
 impl NodeReport {
@@ -67,6 +78,8 @@ impl NodeReport {
             report.topics.sort_by(|one, other| busiest_first(&one.1, &other.1));
             report.topics.truncate(TOPICS_MAX);
         }
+        report.traffic =
+            request.traffic.as_ref().map(|wanted| node.traffic(wanted.order, wanted.topic.as_deref()));
         report
     }
 
@@ -192,29 +205,4 @@ impl ClusterReport {
             }
         }
     }
-}
-
-/// A topic's cluster-wide throughput, averaged over the last 30 to 60 seconds.
-pub(crate) struct TopicThroughput {
-    /// `None` if no leader reported.
-    pub(crate) records_per_second: Option<f64>,
-    /// The nodes that did not report.
-    pub(crate) missing: Vec<NodeId>,
-}
-
-impl ToHtml for TopicThroughput {
-    fn append_html_to(&self, output: &mut Output) {
-        output.push(html! {
-            (self.records_per_second.map_or("–".to_owned(), per_second))
-            @for id in &self.missing { " " small { "without node " (id) } }
-        });
-    }
-}
-
-/// Returns a topic's throughput. The caller must have authorized the principal to describe the topic.
-pub(crate) async fn topic_throughput(console: &Console, topic: &str) -> TopicThroughput {
-    let request = ReportRequest { topics: vec![topic.to_owned()], ..ReportRequest::default() };
-    let report = ClusterReport::collect(console, &request).await;
-    let records_per_second = report.topics().get(topic).map(|activity| activity.records_per_second);
-    TopicThroughput { records_per_second, missing: report.missing.into_keys().collect() }
 }

@@ -24,10 +24,9 @@ use crate::form::{Form, bad, go_to};
 use crate::operations::{page, page_form};
 use crate::page::{self, ConsolePage, MenuSection, PageError, confirm, may_with_cluster, may_with_topic};
 use crate::paging::{ListWindow, Sort};
-use crate::reports::{self, TopicThroughput};
 use crate::state::SharedConsole;
 use crate::values::{bytes, number, setting, signed};
-use crate::{access, access_forms, groups, links, reassignments, schemas};
+use crate::{access, access_forms, groups, links, reassignments, schemas, traffic};
 
 pub(crate) use self::navigation::tabs;
 pub(crate) use self::sizes::{TopicSize, sizes_of};
@@ -66,10 +65,10 @@ async fn show(
         if sees(Right::DescribeConfigs) { Some(TopicConfigs::load(&client, &topic).await) } else { None }
     };
     let measured = [(topic.as_str(), found.partitions.len())];
-    let (offsets, sizes, throughput, consumers, schemas, acls, configs) = tokio::join!(
+    let (offsets, sizes, traffic, consumers, schemas, acls, configs) = tokio::join!(
         partitions::offsets(&client, &topic, &found.partitions),
         sizes_of(&console, &requester, &measured),
-        reports::topic_throughput(&console, &topic),
+        traffic::of_topic(&console, &topic),
         groups::of_topic(&console, &requester, &topic),
         schemas::of_topic(&console, &requester, &topic),
         acls_of(&requester, &client, &topic),
@@ -99,7 +98,8 @@ async fn show(
         @if let Some(link) = &link { (links::mirror_mark(&requester, link)) }
         @if let Some(Ok(configs)) = &configs { (changed_values(query.as_deref(), &configs.0)) }
         div #usage data-refresh="5" {
-            (tiles(&table, sizes.is_some(), &throughput, retention.as_deref()))
+            (tiles(&table, sizes.is_some(), retention.as_deref()))
+            (traffic)
             h2 { "Consumer groups" }
             (consumers)
         }
@@ -121,19 +121,11 @@ async fn show(
     Ok(ConsolePage::new(&requester, MenuSection::Topics, &topic, body))
 }
 
-fn tiles(
-    table: &PartitionTable<'_>,
-    sees_size: bool,
-    throughput: &TopicThroughput,
-    retention: Option<&str>,
-) -> Html {
+fn tiles(table: &PartitionTable<'_>, sees_size: bool, retention: Option<&str>) -> Html {
     let partitions = table.partitions.len();
     let records: i64 = table.offsets.values().map(|(start, end)| end - start).sum();
     let offline = table.partitions.iter().filter(|one| one.leader_id < 0).count();
     let behind = table.partitions.iter().filter(|one| one.isr_nodes.len() < one.replica_nodes.len()).count();
-    // Nodes count a topic's records, but not its bytes.
-    let record_bytes = table.size.filter(|_| records > 0).map(|size| size.bytes() as f64 / records as f64);
-    let byte_rate = throughput.records_per_second.zip(record_bytes).map(|(rate, size)| (rate * size) as u64);
     html! {
         dl.tiles.topic-tiles {
             div { dt { "Records" } dd { @if table.offsets.len() < partitions { "at least " } (signed(records)) " " small { "by offsets" } } }
@@ -141,10 +133,6 @@ fn tiles(
                 (TopicSize::shown(table.size, partitions)) " "
                 @if let Some(size) = table.size { small { (bytes(size.on_disk)) @if !size.tiered.is_empty() { " local," } " with replicas" } }
                 @if !sees_size { small { "needs Describe on the cluster" } }
-            } }
-            div { dt { "Records in" } dd {
-                (throughput)
-                @if let Some(rate) = byte_rate.filter(|rate| *rate > 0) { " " small { "about " (bytes(rate)) "/s" } }
             } }
             div { dt { "Partitions" } dd {
                 (number(partitions as u64)) " "

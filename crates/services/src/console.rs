@@ -15,7 +15,8 @@ use chronik_schema_registry::Registry;
 use chronik_search::Search;
 use chronik_status::{
     AclExplainRequest, AclExplanation, ClusterStatus, LinkChanges, LinkDescription, LinkStatus,
-    LinkStatusRequest, TopicSummary, UserGroupChanges, UserGroupList, UserGroupOutcome,
+    LinkStatusRequest, TRAFFIC_ROWS_MAX, TopicSummary, TrafficOrder, TrafficReport, UserGroupChanges,
+    UserGroupList, UserGroupOutcome,
 };
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
@@ -140,6 +141,13 @@ impl ConsoleBackend for ConsoleNode {
             })
         });
         led.collect()
+    }
+
+    fn traffic(&self, order: TrafficOrder, topic: Option<&str>) -> TrafficReport {
+        match topic {
+            Some(topic) => self.0.traffic_meter().report_topic(topic, order, TRAFFIC_ROWS_MAX),
+            None => self.0.traffic_meter().report(order, TRAFFIC_ROWS_MAX, &|_| true),
+        }
     }
 
     fn call(&self, node: NodeId, request: &[u8], timeout: Duration) -> BoxFuture<Result<Bytes, CallError>> {

@@ -72,7 +72,7 @@ test('every page is accessible: keyboard, screen reader, phone and dark mode', a
   chronik(broker, ['group', 'reset-offsets', topic, '--topic', topic, '--to-earliest', '--execute'])
   const value = JSON.stringify({ schema: '{"type":"enum","name":"Colour","symbols":["RED"]}' })
   await fetch(`http://${broker}/subjects/${topic}-value/versions`, { method: 'POST', headers: { 'content-type': 'application/json' }, body: value })
-  const paths = ['', '/schemas', `/schemas/${topic}-value`, `/new-schema?subject=${topic}-value`, '/topics', `/topics/${topic}`, `/topics/${topic}/records`, `/topics/${topic}/produce`, '/transactions', '/access', '/moves?plan=rebalance', '/groups', `/groups/${topic}`, `/groups/${topic}?to=latest`, '/nodes', '/sign-in', '/none']
+  const paths = ['', '/schemas', `/schemas/${topic}-value`, `/new-schema?subject=${topic}-value`, '/topics', `/topics/${topic}`, `/topics/${topic}/records`, `/topics/${topic}/produce`, '/traffic', '/transactions', '/access', '/moves?plan=rebalance', '/groups', `/groups/${topic}`, `/groups/${topic}?to=latest`, '/nodes', '/sign-in', '/none']
   const page = await open(context, `http://${broker}`)
   for (const one of paths) {
     await page.goto(`/console${one}`)
