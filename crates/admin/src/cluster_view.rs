@@ -11,6 +11,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
+const STATUS_PATH: &str = "/v1/cluster/status";
+
 /// The merged status of all nodes.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ClusterView {
@@ -70,7 +72,7 @@ pub type NodeResult<T> = Result<T, String>;
 /// None of `servers` responds.
 pub async fn gather(security: &Security, servers: &[String], limit: Duration) -> anyhow::Result<ClusterView> {
     let (first, others) = first_status(security, servers, limit).await?;
-    let mut responses = query_nodes(security, &others, "/v1/cluster/status", limit).await;
+    let mut responses = query_nodes(security, &others, STATUS_PATH, limit).await;
     let bootstrap_cluster = first.cluster_id.clone();
     responses.insert(first.node_id, (own_address(&first, servers), Ok(first)));
     let split = keep_one_cluster(bootstrap_cluster, &mut responses);
@@ -137,7 +139,7 @@ async fn first_status(
 ) -> anyhow::Result<(ClusterStatus, BTreeMap<NodeId, String>)> {
     let mut failed: Vec<HttpError> = Vec::new();
     for server in servers {
-        match get_json::<ClusterStatus>(security, server, "/v1/cluster/status", limit).await {
+        match get_json::<ClusterStatus>(security, server, STATUS_PATH, limit).await {
             Ok(status) => {
                 let others = addresses(&status, servers);
                 return Ok((status, others));
@@ -208,6 +210,9 @@ async fn query_nodes<T: DeserializeOwned + Send + 'static>(
             let response =
                 get_json(&security, &address, &path, limit).await.map_err(|error: HttpError| match error {
                     HttpError::Unreachable { source, .. } => source.to_string(),
+                    HttpError::NotFound { .. } if path != STATUS_PATH => {
+                        "it runs an older release; finish the rolling upgrade".to_owned()
+                    }
                     other => other.to_string(),
                 });
             (id, (address, response))

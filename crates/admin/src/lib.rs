@@ -43,6 +43,7 @@ mod sso_login;
 mod stop_signals;
 mod storage;
 mod tls;
+mod top;
 mod topic;
 mod topic_describe;
 mod topic_offsets;
@@ -72,6 +73,8 @@ pub enum AdminCommand {
     Topic(topic::TopicArgs),
     /// Show cluster health, change broker configs, and manage nodes, disks and voters
     Cluster(cluster::ClusterArgs),
+    /// Show the busiest topics, partitions, clients and principals
+    Top(top::TopArgs),
     /// Show, synchronize and verify tiered storage
     Storage(storage::StorageArgs),
     /// Mirror the topics of another cluster at the same offsets, and cut over
@@ -120,6 +123,7 @@ impl AdminCommand {
         match self {
             Self::Topic(args) => topic::run(&args),
             Self::Cluster(args) => cluster::run(&args, offline),
+            Self::Top(args) => top::run(&args),
             Self::Storage(args) => storage::run(&args),
             Self::Link(args) => link::run(&args),
             Self::Group(args) => group::run(&args),

@@ -40,6 +40,7 @@ const EXAMPLES: &str = "Examples:
   chronik search logs 'level:error' --since 1h
   chronik group describe billing
   chronik cluster status                             show cluster health, problems and remedies
+  chronik top                                        watch the busiest topics and clients
   chronik config                                     show every setting's value and source";
 
 #[derive(Subcommand)]

@@ -162,6 +162,10 @@ impl Fake {
                 };
                 serde_json::to_string(&response).unwrap()
             }
+            // As a release before `chronik top`.
+            "/v1/cluster/traffic" => {
+                return stream.write_all(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n").unwrap();
+            }
             other => panic!("{other}"),
         };
         write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{response}", response.len()).unwrap();

@@ -239,3 +239,9 @@ fn an_unreachable_cluster_is_reported() {
     assert_eq!(output.status.code(), Some(1));
     assert!(error.starts_with(&format!("error: no node responded: {free}: Connection refused")), "{error}");
 }
+
+#[test]
+fn top_names_a_node_of_an_older_release() {
+    let error = cluster().fails(&["top"]);
+    assert!(error.contains("node 1 at ") && error.contains("runs an older release"), "{error}");
+}

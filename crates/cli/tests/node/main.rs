@@ -63,6 +63,7 @@ mod stale_disks;
 mod start_and_stop;
 mod stored_formats;
 mod tiered_storage;
+mod top;
 mod transactional_ids;
 mod unauthenticated;
 mod user_groups;
