@@ -355,6 +355,7 @@ async fn a_queue_survives_closed_connections_config_changes_and_a_restart() {
     broker.stop().await;
 
     let broker = TestBroker::start(directory.path(), &[ONE_PARTITION]).await;
-    assert_eq!(Worker::new("third", topic).fetch(&broker, &[], 100).await, [(4, 5, 3), (6, 7, 2)]);
+    // Only the failed deliveries count.
+    assert_eq!(Worker::new("third", topic).fetch(&broker, &[], 100).await, [(4, 5, 2), (6, 7, 1)]);
     broker.stop().await;
 }
