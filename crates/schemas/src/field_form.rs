@@ -9,6 +9,10 @@ pub struct FieldForm {
     pub is_text: bool,
     /// Whether `null` is a value. Otherwise a field without a value is omitted.
     pub is_nullable: bool,
+    /// Whether a number is encoded as an integer, however it is written.
+    pub is_integer: bool,
+    /// Whether a number stands for days since 1970.
+    pub is_date: bool,
 }
 
 /// The forms by field name. A Protobuf field has two names.

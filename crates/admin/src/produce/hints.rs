@@ -15,6 +15,7 @@ pub(super) fn of_first_line(line: &[u8]) -> Option<(&'static str, &'static str)>
         [b'[', rest @ ..] if matches!(rest.trim_ascii_start(), [] | [b'{'] | [b'{', b'"', ..]) => {
             Some(("a JSON array", "json-array"))
         }
+        [b's', b'e', b'p', b'=', _] => Some(("the start of a CSV file", "csv")),
         line if !line.starts_with(br#"{"topic":"#) => None,
         line if InputRecord::from_json(line).is_ok_and(has_partition) => {
             Some(("the JSON output of `chronik consume`", "json"))
@@ -28,6 +29,12 @@ pub(super) fn of_first_lines(first: &[u8], second: &[u8]) -> Option<(&'static st
     let second = second.get(..HEADER_BYTES_MAX).unwrap_or(second);
     let is_table = |separator: &u8| {
         let [mut names, mut cells] = [first, second].map(|line| cells(line, *separator));
+        // A data frame's index has no name.
+        if names.len() > 2
+            && let Some(index) = names.first_mut().filter(|name| name.is_empty())
+        {
+            index.push(b'_');
+        }
         let count = names.len();
         names.sort_unstable();
         names.dedup();
@@ -71,6 +78,8 @@ mod tests {
             ("id,\"Full name\"", "1,\"Doe, J\"", "csv"),
             ("a;b;c", "1;\"two", "csv"),
             ("date\ttemp_min", "2026-01-31\t-3", "tsv"),
+            ("sep=;", "id;n", "csv"),
+            (",a,b", "0,1,2", "csv"),
             ("[INFO] started", "[INFO] ready", ""),
             ("[1,2]", "[3,4]", ""),
             ("hello, world", "1, 2", ""),

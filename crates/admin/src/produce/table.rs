@@ -48,7 +48,7 @@ struct TableColumn {
     /// The name as a JSON string.
     label: String,
     cells: CellType,
-    is_nullable: bool,
+    form: FieldForm,
 }
 
 /// Passes each row to `emit` with its line number, for as long as that returns true.
@@ -93,6 +93,15 @@ pub(super) fn read(
         if is_blank {
             empty_rows += 1;
         } else if columns.is_empty() {
+            if let [name] = cells[..]
+                && name.bytes().any(|byte| SEPARATORS.contains(&byte))
+            {
+                output::warning(&format!(
+                    "the header has only the column {}; if its separator is not '{}', set --column-separator",
+                    shown(name),
+                    separator.escape_ascii()
+                ));
+            }
             columns = header(&cells, options).with_context(|| format!("the header in line {line}"))?;
             key = columns.iter().position(|column| Some(&column.name) == options.key_column.as_ref());
         } else if known.is_none()
@@ -104,7 +113,8 @@ pub(super) fn read(
                  with --column-separator ,"
             );
         } else {
-            let value = object(&columns, &cells, options).with_context(|| format!("line {line}"))?;
+            let value =
+                object(&columns, &cells, options, separator).with_context(|| format!("line {line}"))?;
             let key = key.and_then(|at| cells.get(at)).filter(|cell| !cell.is_empty());
             let (key, value) = (key.map(|cell| cell.as_bytes().to_vec()), Some(value.into_bytes()));
             if !emit(line, InputRecord { key, value, ..InputRecord::default() }) {
@@ -148,7 +158,7 @@ fn header(names: &[&str], options: &TableOptions) -> anyhow::Result<Vec<TableCol
     let column = |name: &str| {
         let form = match &options.fields {
             Some(fields) => fields.get(name).copied(),
-            None => Some(FieldForm { is_text: true, is_nullable: true }),
+            None => Some(FieldForm { is_text: true, is_nullable: true, ..FieldForm::default() }),
         };
         let cells = match form {
             _ if name.is_empty() => CellType::Unnamed,
@@ -157,13 +167,22 @@ fn header(names: &[&str], options: &TableOptions) -> anyhow::Result<Vec<TableCol
             Some(FieldForm { is_text: false, .. }) => CellType::Typed,
             _ => CellType::Text,
         };
-        let is_nullable = form.is_some_and(|form| form.is_nullable);
-        TableColumn { name: name.to_owned(), label: Value::from(name).to_string(), cells, is_nullable }
+        TableColumn {
+            name: name.to_owned(),
+            label: Value::from(name).to_string(),
+            cells,
+            form: form.unwrap_or_default(),
+        }
     };
     Ok(names.iter().map(|name| column(name)).collect())
 }
 
-fn object(columns: &[TableColumn], cells: &[&str], options: &TableOptions) -> anyhow::Result<String> {
+fn object(
+    columns: &[TableColumn],
+    cells: &[&str],
+    options: &TableOptions,
+    separator: u8,
+) -> anyhow::Result<String> {
     ensure!(
         cells.len() == columns.len(),
         "it has {}, but the header has {}: quote a value that contains the separator, and remove any title above the \
@@ -176,15 +195,22 @@ fn object(columns: &[TableColumn], cells: &[&str], options: &TableOptions) -> an
         let text = || Value::from(*cell).to_string();
         let json = match column.cells {
             CellType::Unnamed if !cell.is_empty() => {
-                bail!("column {number} has a value, but no name in the header")
+                bail!("column {number} has a value, but no name in the header: name it there, or remove it")
             }
             CellType::Unnamed | CellType::Omitted => continue,
             CellType::Text if !(cell.is_empty() && options.is_empty_null) => text(),
-            _ if cell.is_empty() && column.is_nullable => "null".to_owned(),
+            _ if cell.is_empty() && column.form.is_nullable => "null".to_owned(),
             _ if cell.is_empty() => continue,
             // Spreadsheets write these in capitals.
             _ if ["true", "false"].iter().any(|word| cell.eq_ignore_ascii_case(word)) => {
                 cell.to_ascii_lowercase()
+            }
+            CellType::Typed if let Some(doubt) = doubt_about(cell.trim_ascii(), column.form, separator) => {
+                bail!(
+                    "{} in column {} {doubt}, or confirm that it is a JSON number with --json-columns",
+                    shown(cell),
+                    shown(&column.name)
+                )
             }
             _ if parse_value(cell.as_bytes()).is_ok() => cell.trim_ascii().to_owned(),
             CellType::Json => bail!(
@@ -197,6 +223,28 @@ fn object(columns: &[TableColumn], cells: &[&str], options: &TableOptions) -> an
         members.push(format!("{}:{json}", column.label));
     }
     Ok(format!("{{{}}}", members.join(",")))
+}
+
+/// Returns why a spreadsheet may have meant something else by a number, and what to write instead.
+fn doubt_about(cell: &str, form: FieldForm, separator: u8) -> Option<&'static str> {
+    let digits = cell.strip_prefix('-').unwrap_or(cell);
+    if !digits.starts_with(|c: char| c.is_ascii_digit()) || digits.parse::<f64>().is_err() {
+        return None;
+    }
+    let has_exponent = digits.contains(['e', 'E']);
+    let is_grouped = digits
+        .split_once('.')
+        .is_some_and(|(high, low)| high.len() <= 3 && high != "0" && low.len() == 3 && !has_exponent);
+    if form.is_date {
+        Some("would count as days since 1970: write a date such as 2026-01-31")
+    } else if form.is_integer && has_exponent {
+        Some("may be a rounded integer: export it with all its digits")
+    } else if is_grouped && (form.is_integer || separator == b';') {
+        // Spreadsheets use semicolons where the decimal separator is a comma.
+        Some("may have a thousands separator: export it without one")
+    } else {
+        None
+    }
 }
 
 fn shown(text: &str) -> String {
@@ -268,6 +316,32 @@ mod tests {
             rows(input, &typed),
             [r#"2 007 {"n":1.50,"ok":true,"day":"2026-01-31","note":null}"#, r#"4 - {"n":null,"note":"x"}"#]
         );
+    }
+
+    #[test]
+    fn numbers_that_a_spreadsheet_may_have_changed_are_rejected() {
+        let avro = r#"{"type":"record","name":"R","fields":[{"name":"n","type":["null","long"]},{"name":"x","type":"double"},
+            {"name":"day","type":{"type":"int","logicalType":"date"}}]}"#;
+        let protobuf = r#"syntax = "proto3"; message R { int64 n = 1; double x = 2; }"#;
+        let first_row = |kind, schema, input: &str, json_columns: &[&str]| {
+            let fields = Some(ParsedSchema::parse(kind, schema, &[]).unwrap().field_forms());
+            let json_columns = json_columns.iter().map(|name| (*name).to_owned()).collect();
+            rows(input, &TableOptions { fields, json_columns, ..options() }).remove(0)
+        };
+        for (kind, schema) in [(SchemaType::Avro, avro), (SchemaType::Protobuf, protobuf)] {
+            for (input, expected) in [
+                ("n,x\n12.000,1", "thousands separator"),
+                ("n;x\n1;-1.500", "thousands separator"),
+                ("n,x\n1.23457E+15,1", "rounded integer"),
+                ("n,x\n3.0,1.500", r#"{"n":3.0,"x":1.500}"#),
+                ("n;x\n1;1.2E+15", r#"{"n":1,"x":1.2E+15}"#),
+                ("n;x\n1;0.125", r#"{"n":1,"x":0.125}"#),
+            ] {
+                assert!(first_row(kind, schema, input, &[]).contains(expected), "{kind:?} {input}");
+            }
+        }
+        assert!(first_row(SchemaType::Avro, avro, "day\n46053", &[]).contains("days since 1970"));
+        assert!(first_row(SchemaType::Avro, avro, "day\n20484", &["day"]).ends_with(r#"{"day":20484}"#));
     }
 
     #[test]

@@ -137,6 +137,9 @@ impl AvroSchema {
             for one in branches.iter().map(|branch| types.get(*branch)) {
                 match (&one.kind, one.logical) {
                     (AvroKind::Null, _) => form.is_nullable = true,
+                    (AvroKind::Int | AvroKind::Long, logical) => {
+                        (form.is_integer, form.is_date) = (true, matches!(logical, Some(Logical::Date)));
+                    }
                     (AvroKind::String | AvroKind::Enum(..), _)
                     | (AvroKind::Bytes | AvroKind::Fixed(..), None | Some(Logical::Uuid)) => {
                         form.is_text = true

@@ -93,7 +93,12 @@ impl MessageTypes {
             let is_text = matches!(field.shape, FieldShape::Implicit | FieldShape::Explicit)
                 && (matches!(field.kind, Kind::String | Kind::Bytes)
                     || matches!(wrapped, Some(WellKnownType::Wrapper(Kind::String | Kind::Bytes))));
-            FieldForm { is_text, is_nullable: false }
+            let scalar = if let Some(WellKnownType::Wrapper(kind)) = &wrapped { kind } else { &field.kind };
+            let is_integer = !matches!(
+                scalar,
+                Kind::Double | Kind::Float | Kind::Bool | Kind::String | Kind::Bytes | Kind::Message(_)
+            );
+            FieldForm { is_text, is_integer, ..FieldForm::default() }
         };
         layout.numbers.keys().filter_map(|name| Some((name.clone(), form(layout.named(name)?)))).collect()
     }
