@@ -1,13 +1,14 @@
 //! Streams all records that match a query as CSV, partition by partition, up to the end that each had at the start.
 //!
 //! One round of records is in memory at a time. The body ends properly only after the last of them, so clients report
-//! every other end as a failed download.
+//! every other end as a failed download. A file that may lack matches for a known reason ends with rows that say so.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -52,6 +53,8 @@ const INDEXED_MATCHES_MAX: u64 = 50_000;
 /// The time for the last row to reach the client, before its connection is closed.
 const LAST_ROW_TIME: Duration = Duration::from_millis(200);
 
+const UNSEARCHED: &str = "some records could not be decoded, so their fields were not searched";
+
 /// Renders the link for a page's search.
 pub(super) fn link(topic: &str, form: &Form, query: &RecordQuery, is_filtered: bool) -> Html {
     let search = QueryLink::first_page(form).without(|name, _| name == "limit").href();
@@ -82,6 +85,8 @@ struct CsvExport {
     query: RecordQuery,
     /// `None` follows the last chunk of a complete file.
     chunks: Sender<Option<Bytes>>,
+    /// Whether the query may have missed records that were not decoded.
+    has_unsearched: AtomicBool,
 }
 
 pub(super) async fn send(
@@ -109,17 +114,38 @@ pub(super) async fn send(
     if query.start == StartPosition::Newest {
         query.start = StartPosition::Oldest;
     }
-    let name = format!("attachment; filename=\"{topic}.csv\"");
     let (chunks, receiver) = channel(1);
-    let export = CsvExport { console, requester, in_progress, client, topic, filter, query, chunks };
-    let ranges = export.ranges().await?;
-    tokio::spawn(chronik_tasks::panics::contained_task(export.run(ranges)));
+    let export = CsvExport {
+        console,
+        requester,
+        in_progress,
+        client,
+        topic,
+        filter,
+        query,
+        chunks,
+        has_unsearched: false.into(),
+    };
+    let (ranges, unstable) = export.ranges().await?;
+    let name = format!(
+        "attachment; filename=\"{}{}.csv\"",
+        export.topic,
+        if unstable > 0 { "-partial" } else { "" }
+    );
+    tokio::spawn(chronik_tasks::panics::contained_task(export.run(ranges, unstable)));
     let headers = [(header::CONTENT_TYPE, "text/csv; charset=utf-8"), (header::CONTENT_DISPOSITION, &name)];
     Ok((headers, Body::new(CsvBody(receiver))).into_response())
 }
 
 fn unavailable(message: String) -> ApiError {
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", message)
+}
+
+/// Returns the row that says why a file is incomplete.
+fn incomplete(cause: &str) -> Vec<u8> {
+    let mut row = Vec::new();
+    csv_rows::write(&mut row, [CsvCell::text(format!("INCOMPLETE: {cause}"))]);
+    row
 }
 
 fn disconnected() -> ApiError {
@@ -132,28 +158,33 @@ impl CsvExport {
         TopicAccess { console, requester, in_progress, client, topic }
     }
 
-    /// Returns the offsets to read. Fails unless every partition is readable.
-    async fn ranges(&self) -> Result<BTreeMap<i32, Range<i64>>, ApiError> {
+    /// Returns the offsets to read, and how many more are behind open transactions. Fails unless every partition is readable.
+    async fn ranges(&self) -> Result<(BTreeMap<i32, Range<i64>>, u64), ApiError> {
         let (access, mut problems) = (self.access(), PartitionProblems::new());
-        let (mut logs, _) = access.logs(self.query.partitions.clone(), &mut problems).await?;
+        let (mut logs, unstable) = access.logs(self.query.partitions.clone(), &mut problems).await?;
         let starts = access.positions(&self.query, &mut logs, &mut problems).await?;
         if !problems.is_empty() {
             let error = unavailable(problem_lines(&problems).join(" "));
             return Err(error.hint("retry later, or choose partitions that are readable"));
         }
         logs.values_mut().zip(starts.values()).for_each(|(log, start)| log.start = *start);
-        Ok(logs)
+        Ok((logs, unstable))
     }
 
-    async fn run(self, ranges: BTreeMap<i32, Range<i64>>) {
+    async fn run(self, ranges: BTreeMap<i32, Range<i64>>, unstable: u64) {
         let Err(error) = self.write(ranges).await else {
-            let _ = self.chunks.send(None).await;
+            let open = (unstable > 0).then(|| {
+                format!("open transactions hide {}", chronik_status::count(unstable, "offset", "offsets"))
+            });
+            let unsearched = self.has_unsearched.load(Ordering::Relaxed).then_some(UNSEARCHED);
+            let rows = open.as_deref().into_iter().chain(unsearched).flat_map(incomplete).collect();
+            if self.send(rows).await.is_ok() {
+                let _ = self.chunks.send(None).await;
+            }
             return;
         };
         // Some clients keep what they received of a failed download.
-        let mut row = Vec::new();
-        csv_rows::write(&mut row, [CsvCell::text(format!("INCOMPLETE: {}", error.body().message))]);
-        if self.send(row).await.is_ok() && self.chunks.reserve().await.is_ok() {
+        if self.send(incomplete(&error.body().message)).await.is_ok() && self.chunks.reserve().await.is_ok() {
             tokio::time::sleep(LAST_ROW_TIME).await;
         }
     }
@@ -217,10 +248,15 @@ impl CsvExport {
                 rows: Vec::new(),
                 shortfall: None,
             };
-            let read =
-                move || round.read(&fetched, unread).map(|unread| (unread, round.rows, round.shortfall));
-            let (rows, shortfall);
-            (unread, rows, shortfall) = blocking(read).await?.map_err(unreadable)?;
+            let read = move || round.read(&fetched, unread).map(|unread| (unread, round));
+            let (rows, shortfall, decoder);
+            (unread, CsvRound { rows, shortfall, decoder, .. }) =
+                blocking(read).await?.map_err(unreadable)?;
+            if !self.filter.matches_all()
+                && (decoder.has_undecoded || decoder.has_unparsed || decoder.has_oversized)
+            {
+                self.has_unsearched.store(true, Ordering::Relaxed);
+            }
             memory.settle(rows.capacity());
             self.send(rows).await?;
             memory.settle(0);
@@ -288,7 +324,12 @@ impl CsvRound {
             self.columns.iter().any(|name| matches!(RecordColumn::of(name), RecordColumn::Field(_)));
         let plain = match (&value, record.value) {
             (Ok(None), Some(raw)) if has_fields && has_too_many_values(raw) => Err(TOO_LARGE.to_owned()),
-            (Ok(None), Some(raw)) if has_fields => Ok(parse_stored_value(raw).ok()),
+            (Ok(None), Some(raw)) if has_fields => match parse_stored_value(raw) {
+                Err(_) if record.written_by(RecordPart::Value).is_some() => {
+                    Err("(not decoded with its schema)".to_owned())
+                }
+                parsed => Ok(parsed.ok()),
+            },
             (Err(reason), _) => Err(format!("({reason})")),
             _ => Ok(None),
         };
@@ -301,8 +342,11 @@ impl CsvRound {
         cells.extend(self.columns.iter().map(|name| match (RecordColumn::of(name), &plain) {
             (RecordColumn::Value, _) => part(&value, record.value),
             (RecordColumn::Header(name), _) => {
-                let header = record.headers.find_last(name.as_bytes());
-                header.and_then(|header| header.value).map(CsvCell::bytes).unwrap_or_default()
+                let named = || record.headers.to_copy().filter(|header| header.key == name.as_bytes());
+                match named().nth(1) {
+                    Some(_) => CsvCell::headers(named().map(|header| (header.key, header.value))),
+                    None => named().find_map(|header| header.value).map(CsvCell::bytes).unwrap_or_default(),
+                }
             }
             (RecordColumn::Field(_), Err(reason)) => CsvCell::text(reason),
             (RecordColumn::Field(field), _) => {

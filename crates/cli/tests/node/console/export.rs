@@ -2,6 +2,10 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::time::Duration;
+
+use rdkafka::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use super::records::produce;
 use super::{get, link};
@@ -68,6 +72,31 @@ fn all_matches_are_downloaded_with_the_chosen_columns() {
     let last = download(&node, &format!("{RECORDS}/export?partition=1&from=offset&at=2999"));
     assert!(last.len() == 2 && last[1].ends_with("{x:2}]},[{name:h,value:v}]"), "{last:?}");
     assert_eq!(get(&node, &format!("{RECORDS}/export?q=(")).status, 400);
+}
+
+#[test]
+fn a_file_says_what_it_omits() {
+    let node = Node::start(&["--ephemeral"]);
+    ok(&node, &["topic", "create", "t", "--partitions", "1"]);
+    // The value names a schema that does not exist.
+    produce(&node, &["--header", "h=1", "--header", "h=2"], "\0\0\0\0\x07\x02\n".to_owned());
+    let all = download(&node, &format!("{RECORDS}/export?column=headers.h&column=n"));
+    let cells = "[{name:h,value:1},{name:h,value:2}],(not decoded with its schema)";
+    assert!(all.len() == 2 && all[1].ends_with(cells), "{all:?}");
+    let matches = download(&node, &format!("{RECORDS}/export?q=n:1"));
+    assert!(matches[1].starts_with("INCOMPLETE: some records could not be decoded"), "{matches:?}");
+
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", &node.bootstrap).set("transactional.id", "open");
+    let (producer, timeout): (BaseProducer, _) = (config.create().unwrap(), Duration::from_secs(60));
+    producer.init_transactions(timeout).unwrap();
+    producer.begin_transaction().unwrap();
+    producer.send(BaseRecord::<(), _>::to("t").payload("open")).unwrap();
+    producer.flush(timeout).unwrap();
+    let response = get(&node, &format!("{RECORDS}/export"));
+    assert!(response.header("content-disposition").contains("t-partial.csv"));
+    let (file, has_ended) = lines(response.body.as_bytes());
+    assert!(has_ended && file[2] == "INCOMPLETE: open transactions hide 1 offset", "{file:?}");
 }
 
 #[test]
