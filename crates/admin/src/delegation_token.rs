@@ -8,6 +8,7 @@ use anyhow::Context;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use chronik_base::ErrorCode;
+use chronik_client::timestamp::now_ms;
 use chronik_client::{Client, ClientError, To};
 use chronik_protocol::Str;
 use chronik_protocol::messages::create_delegation_token::{CreatableRenewer, CreateDelegationTokenRequest};
@@ -151,8 +152,14 @@ pub fn run(args: &DelegationTokenArgs) -> ExitCode {
             }
             DelegationTokenCommand::Expire { id, after } => {
                 let client = cluster.connect_to_change().await?;
-                let (hmac, expiry_time_period_ms) =
-                    (find(&client, id).await?.hmac, after.unwrap_or(NO_PERIOD));
+                let token = find(&client, id).await?;
+                let (hmac, expiry_time_period_ms) = (token.hmac, after.unwrap_or(NO_PERIOD));
+                // The broker would extend the token.
+                anyhow::ensure!(
+                    after.is_none_or(|after| now_ms().saturating_add(after) <= token.expiry_timestamp),
+                    "token {id} expires earlier anyway, at {}; `chronik delegation-token renew` extends it",
+                    iso(token.expiry_timestamp)
+                );
                 let response = client
                     .send(To::Controller, &ExpireDelegationTokenRequest { hmac, expiry_time_period_ms })
                     .await?;

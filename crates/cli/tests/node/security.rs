@@ -95,6 +95,7 @@ fn a_delegation_token_authenticates_until_it_is_expired() {
     let id = token["id"].as_str().unwrap();
     assert!(token_as("alice", &format!("renew {id} --period 1h")).status.success());
     assert!(listed("list --json")[0]["expiry_timestamp_ms"].as_i64() < token["expiry_timestamp_ms"].as_i64());
+    assert!(stderr(&token_as("alice", &format!("expire {id} --after 2h"))).contains("expires earlier"));
     assert!(token_as("alice", &format!("expire {id}")).status.success());
     assert!(!create_topic("orders-2").status.success());
     assert!(stderr(&token_as("alice", &format!("renew {id}"))).contains("no token has this id"));
