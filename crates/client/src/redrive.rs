@@ -63,6 +63,14 @@ fn too_scattered(group: &str) -> ClientError {
     refused(group, ErrorCode::OffsetMetadataTooLarge, message.to_owned())
 }
 
+fn unreadable(group: &str, topic: &str, LetterRange { partition, first, .. }: LetterRange) -> ClientError {
+    let message = format!(
+        "reading {topic}-{partition} at offset {first} has failed for {STEP_TIME:?}: see `chronik cluster status`, or name \
+         later letters"
+    );
+    refused(group, ErrorCode::KafkaStorageError, message)
+}
+
 /// Names the required permissions in an authorization error.
 fn with_permissions(mut error: ClientError) -> ClientError {
     let is_denied = matches!(
@@ -147,6 +155,7 @@ impl Client {
         };
         let step = RedriveStep { dead_letter_topic: topic.to_owned(), ..RedriveStep::default() };
         let mut redriver = Redriver { client: self, group, topic, sources, until, step };
+        let mut has_advanced = false;
         while let Some(range) = ranges.front_mut() {
             let finished = finished.entry(range.partition).or_default();
             range.first = finished.next(range.first);
@@ -156,8 +165,14 @@ impl Client {
             } else if room == 0 || Instant::now() >= until {
                 break;
             } else {
-                range.first =
+                let next =
                     redriver.advance(*range, finished, room, action).await.map_err(with_permissions)?;
+                has_advanced |= next > range.first;
+                // The caller would repeat this step forever.
+                if !has_advanced && Instant::now() >= until {
+                    return Err(unreadable(group, topic, *range));
+                }
+                range.first = next;
             }
         }
         let remaining =

@@ -282,6 +282,23 @@ def test_jobs_that_the_bucket_does_not_return_block_no_others(start, bucket_path
         assert queue.receive() == []
 
 
+def test_unreadable_letters_are_an_error_and_unreadable_jobs_keep_their_age(start, bucket_path):
+    tiered = ["remote.storage.enable=true", "local.retention.ms=1", "retention.ms=10h"]
+    queue = Queue(start("cluster", "--remote-upload-interval-ms=100"), LETTERS, topic=tiered, letters=tiered)
+    queue.add(*[{"value": "old", "timestamp": now_ms() - 8 * HOUR_MS}] * 2)
+    queue.apply("reject", queue.receive("limit=1&timeout=20000"))
+    until("the letter", lambda: queue.counts("dead") == [1])
+    for topic in ["jobs", "dlq.jobs"]:
+        eventually("only remote records", lambda topic=topic: "note" in queue.cluster.http(f"/v1/topics/{topic}"))
+    queue.cluster.stop(1)
+    for path in bucket_path.rglob("*.segment"):
+        path.unlink()
+    queue.cluster.launch(1)
+    queue.cluster.run("cluster", "status", "--wait")
+    assert "reading dlq.jobs-0 at offset 0 has failed" in queue.cluster.fails("group", "dead-letters", "workers")
+    eventually("the warning", lambda: "need 80% of retention.ms" in queue.warnings())
+
+
 @pytest.mark.parametrize("isolation, jobs", [("read_committed", 6), ("read_uncommitted", 10)])
 def test_markers_and_aborted_records_are_not_counted_as_jobs(start, isolation, jobs):
     queue = Queue(start("cluster"), f"share.isolation.level={isolation}")

@@ -52,6 +52,18 @@ fn set_totals(report: &mut QueueReport, totals: &ShareTotals) {
         (totals.dead_lettered, dropped(totals).to_vec(), totals.invalid_due);
 }
 
+/// Returns the timestamp of an unreadable record, if an earlier report has read it. Otherwise estimates that of a remote
+/// one from its position, because retention goes on.
+fn estimated_timestamp(led: &LedSharePartition, offset: i64) -> Option<Timestamp> {
+    let known = led.oldest.lock().filter(|(known, _)| *known == offset);
+    known.map(|(_, timestamp)| timestamp).or_else(|| {
+        let remote = led.partition.remote().filter(|remote| offset < remote.end)?;
+        let part = (offset - remote.first_end).max(0) as f64 / (remote.end - remote.first_end).max(1) as f64;
+        let span_ms = remote.max_timestamp.saturating_sub(remote.first_timestamp);
+        Some(remote.first_timestamp.saturating_add((span_ms as f64 * part) as i64))
+    })
+}
+
 fn to_message(reports: QueueReports) -> DescribeShareGroupOffsetsResponse {
     let group = |(group_id, report)| DescribeShareGroupOffsetsResponseGroup {
         group_id,
@@ -211,18 +223,27 @@ impl ShareGroups {
                 false => Some("no new records are read, because the partition has the maximum of waiting ones: add partitions, or use shorter delays".into()),
             });
             let start = machine.start_offset().max(partition.log_start());
-            (Some(start).filter(|start| *start >= machine.suspended_below()), [machine.first_due_ms(), machine.last_due_ms()], loaded.is_read_committed())
+            ((start, start < machine.suspended_below()), [machine.first_due_ms(), machine.last_due_ms()], loaded.is_read_committed())
         });
-        let ((start, due_ms, is_committed), revision) = counted.ok_or(ErrorCode::None)?;
+        let (((start, is_suspended), due_ms, is_committed), revision) = counted.ok_or(ErrorCode::None)?;
         led.stored(revision, started).await?;
-        let Some(start) = start else { return Ok(()) };
-        match self.first_timestamp(&led, start, is_committed).await {
-            Ok(Some(timestamp)) => self.add_retention(report, &partition, (start, timestamp), due_ms),
-            Ok(None) | Err(ErrorCode::OffsetOutOfRange) => {}
-            Err(error) => report.problems.push(
-                format!("its oldest record is unreadable ({}): see `chronik cluster status`", error.name())
-                    .into(),
-            ),
+        let timestamp = match is_suspended {
+            true => estimated_timestamp(&led, start),
+            false => match self.first_timestamp(&led, start, is_committed).await {
+                Ok(timestamp) => timestamp,
+                Err(ErrorCode::OffsetOutOfRange) => None,
+                Err(error) => {
+                    let problem = format!(
+                        "its oldest record is unreadable ({}): see `chronik cluster status`",
+                        error.name()
+                    );
+                    report.problems.push(problem.into());
+                    estimated_timestamp(&led, start)
+                }
+            },
+        };
+        if let Some(timestamp) = timestamp {
+            self.add_retention(report, &partition, (start, timestamp), due_ms);
         }
         Ok(())
     }
