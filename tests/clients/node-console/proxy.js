@@ -97,7 +97,7 @@ function pathsAndLinks() {
   const isPath = (/** @type {Attr} */ { name, value }) => name !== 'value' && value.startsWith(/^(href|src|.*action)$/.test(name) ? '/' : '/console')
   return {
     paths: attributes.filter(isPath).map(({ value }) => value),
-    links: [...document.querySelectorAll('a')].map((link) => ({ href: link.href, isDownload: link.hasAttribute('download') }))
+    links: [...document.querySelectorAll('a')].map((link) => ({ href: link.href, isDownload: link.matches('[download], #export a') }))
   }
 }
 

@@ -73,12 +73,16 @@ fn a_source_that_stalls_for_longer_than_other_requests_wait_gets_no_duplicate() 
 fn auto_creation_leaves_the_names_of_the_source_free() {
     let clusters = Clusters::new().linked();
     let Clusters { source, target } = &clusters;
-    let producer: BaseProducer =
-        ClientConfig::new().set("bootstrap.servers", target.servers()).create().unwrap();
-    producer.client().fetch_metadata(Some("late"), TIMEOUT).unwrap();
+    // A client that stayed would repeat its request, perhaps while the link is paused and the source lacks the topic.
+    let request_topic = || {
+        let producer: BaseProducer =
+            ClientConfig::new().set("bootstrap.servers", target.servers()).create().unwrap();
+        producer.client().fetch_metadata(Some("late"), TIMEOUT).unwrap();
+    };
+    request_topic();
     target.ok("link pause old");
     source.produce("late", "theirs\n");
-    producer.client().fetch_metadata(Some("late"), TIMEOUT).unwrap();
+    request_topic();
     target.produce("local", "ours\n");
     target.ok("link resume old");
     clusters.wait_mirrored("late");
