@@ -191,7 +191,7 @@ groups:
           description: "Raise the topic's retention, or add workers."
       - alert: ChronikQueueDropsRecords
         # increase() misses the first sample of a series: when a group moves to another node, and when a queue is new.
-        # A queue is new if the nodes were scraped before it appeared.
+        # A queue is new if the nodes were scraped before it appeared, or if its total has fallen.
         expr: >-
           sum by (group, topic, reason) (increase(chronik_share_records_dropped_total{reason!="rejected"}[15m])) > 0
           or max by (group, topic, reason) (chronik_share_records_dropped_total{reason!="rejected"})
@@ -200,6 +200,8 @@ groups:
             unless max by (group, topic, reason) (last_over_time(chronik_share_records_dropped_total{reason!="rejected"}[1h] offset 15m))
             and count_over_time(max by (group, topic, reason) (chronik_share_records_dropped_total{reason!="rejected"})[15m:2s])
               < scalar(count_over_time(max(chronik_ready)[15m:2s]))
+          or (max by (group, topic, reason) (chronik_share_records_dropped_total{reason!="rejected"}) > 0)
+            < max by (group, topic, reason) (last_over_time(chronik_share_records_dropped_total{reason!="rejected"}[1h] offset 15m))
         labels: {severity: warning}
         annotations:
           summary: "Share group {{ $labels.group }} has dropped records of {{ $labels.topic }}: {{ $labels.reason }}"

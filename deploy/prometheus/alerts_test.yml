@@ -291,11 +291,13 @@ tests:
       - {series: 'chronik_share_records_dropped_total{instance="a",group="moved-and-dropped",topic="t",reason="delivery_limit"}', values: '4x19 stale'}
       - {series: 'chronik_share_records_dropped_total{instance="b",group="moved-and-dropped",topic="t",reason="delivery_limit"}', values: '_x20 9x40'}
       - {series: 'chronik_share_records_dropped_total{instance="a",group="back",topic="t",reason="delivery_limit"}', values: '4x9 stale _x17 4x30'}
+      - {series: 'chronik_share_records_dropped_total{instance="a",group="recreated",topic="t",reason="delivery_limit"}', values: '5x19 stale _x29 3x10'}
     promql_expr_test:
       - {expr: 'count by (group) (ALERTS{alertname="ChronikQueueDropsRecords"})', eval_time: 3m, exp_samples: []}
       - {expr: 'count by (group) (ALERTS{alertname="ChronikQueueDropsRecords"})', eval_time: 6m, exp_samples: [{labels: '{group="new"}', value: 1}]}
       - {expr: 'count by (group) (ALERTS{alertname="ChronikQueueDropsRecords"})', eval_time: 30m, exp_samples: [{labels: '{group="moved-and-dropped"}', value: 1}]}
       - {expr: 'count by (group) (ALERTS{alertname="ChronikQueueDropsRecords"})', eval_time: 45m, exp_samples: []}
+      - {expr: 'count by (group) (ALERTS{alertname="ChronikQueueDropsRecords"})', eval_time: 55m, exp_samples: [{labels: '{group="recreated"}', value: 1}]}
 
   - name: lasting problems of a link fire, and brief ones do not
     interval: 1m
