@@ -74,7 +74,7 @@ fn a_schema_gives_the_cells_their_types() {
             &node,
             1,
             &produce,
-            "zip,name,people,coastal\n1,x,1.234,true\n",
+            "zip,name,people,coastal\n1,x,1.5,true\n",
             "line 2: the value does not match",
         );
     }
