@@ -58,7 +58,7 @@ pub enum Episode {
     LastReplica,
     /// A topic or another cluster is restored from the bucket, or a read replica follows it.
     Restore,
-    /// A queue's topic is deleted and restored, or its cluster is restored. Or its remote jobs are unreadable.
+    /// A queue's topic is deleted and restored, or its cluster is restored. Then remote jobs are unreadable.
     QueueRestore,
     /// A survivor is recovered, a copy of the cluster runs, and one node may have another store.
     Ownership,

@@ -60,8 +60,10 @@ pub async fn run(world: &'static World, episode: Episode) {
         Episode::LostMetadata => lost_metadata::run(world).await,
         Episode::Restore if chance(25) => backups::follow(world).await,
         Episode::Restore => backups::restore(world).await,
-        Episode::QueueRestore if chance(25) => Box::pin(queue_outage::run(world)).await,
-        Episode::QueueRestore => Box::pin(queue_restore::run(world)).await,
+        Episode::QueueRestore => {
+            Box::pin(queue_restore::run(world)).await;
+            Box::pin(queue_outage::run(world)).await;
+        }
         Episode::Ownership => backups::ownership(world).await,
         Episode::Queue => queue::run(world, chance(50).then(|| storm(world, within(6..20)))).await,
         Episode::Link => Box::pin(link::run(world)).await,
