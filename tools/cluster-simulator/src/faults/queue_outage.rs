@@ -33,8 +33,8 @@ pub async fn run(world: &'static World) {
     })
     .await;
     drop(worker);
-    // The records leave the disks.
-    sleep_ms(8_000).await;
+    // The records leave the disks, at the latest after the longest checkpoint interval.
+    sleep_ms(36_000).await;
     set_config(client, (TOPIC_RESOURCE, name), (LOCAL_RETENTION, "-2")).await.or_fail("a config is rejected");
     wait_until_healthy(world).await;
 
