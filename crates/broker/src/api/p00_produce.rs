@@ -187,10 +187,13 @@ fn find_topic(
             return Err(ErrorCode::TopicAuthorizationFailed);
         }
         found
-    } else if may_write(&topic.name) {
-        replicas.topics().by_name(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)?
     } else {
-        return Err(ErrorCode::TopicAuthorizationFailed);
+        // Each conversion validates the name again.
+        let name = topic.name.as_str();
+        if !may_write(name) {
+            return Err(ErrorCode::TopicAuthorizationFailed);
+        }
+        replicas.topics().by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)?
     };
     // Only the group coordinator writes to the offsets topic. A client's record there would be read as a commit.
     if found.is_internal() { Err(ErrorCode::InvalidTopicException) } else { Ok(found) }
