@@ -69,7 +69,7 @@ pub(crate) fn escaped(name: &str) -> String {
 /// Maps a failed cluster request to an HTTP error.
 pub fn refusal(error: ClientError) -> ApiError {
     use ClientError as E;
-    let failed = |status, code| ApiError::new(status, code, error.to_string());
+    let failed = |status, code: &str| ApiError::new(status, code, error.to_string());
     let code = match &error {
         E::Refused { code, .. } => ErrorCode::from_code(*code).unwrap_or(ErrorCode::UnknownServerError),
         E::NothingCommitted { .. } => {
@@ -109,7 +109,13 @@ pub fn refusal(error: ClientError) -> ApiError {
         _ if error.is_unavailable() => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
     };
-    ApiError::new(status, &code.name().to_lowercase(), error.to_string())
+    let failed = failed(status, &code.name().to_lowercase());
+    match code {
+        ErrorCode::KafkaStorageError => failed.hint(
+            "retry once the disk or the object store is available; if an object is lost, use `chronik topic trim`",
+        ),
+        _ => failed,
+    }
 }
 
 #[cfg(test)]

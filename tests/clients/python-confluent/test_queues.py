@@ -271,8 +271,9 @@ def test_jobs_that_the_bucket_does_not_return_block_no_others(start, bucket_path
     queue.add(*range(155, 175))
     first = 150 if fault == "missing" else 155
     assert drain(175 - first) == [(value, 1) for value in range(first, 175)]
-    with pytest.raises(urllib.error.HTTPError, match="503"):
+    with pytest.raises(urllib.error.HTTPError, match="503") as unavailable:
         queue.receive()
+    assert b"retry once the disk or the object store" in unavailable.value.read()
     eventually("the warning", lambda: f"{first} ready records wait" in queue.warnings())
     if fault == "missing":
         for path, content in broken.items():
