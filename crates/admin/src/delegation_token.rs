@@ -36,6 +36,8 @@ const EXAMPLES: &str = "Examples:
 const USER: &str = "User";
 /// As a period: the longest that the broker allows, or at once for an expiry.
 const NO_PERIOD: i64 = -1;
+/// By how much the broker's clock may differ before a renewal counts as shortened.
+const CLOCK_TOLERANCE_MS: i64 = 60_000;
 /// The first version of CreateDelegationToken with an owner.
 const OWNER_FROM: i16 = 3;
 
@@ -144,10 +146,17 @@ pub fn run(args: &DelegationTokenArgs) -> ExitCode {
             DelegationTokenCommand::Renew { id, period } => {
                 let client = cluster.connect_to_change().await?;
                 let (hmac, renew_period_ms) = (find(&client, id).await?.hmac, period.unwrap_or(NO_PERIOD));
+                let wanted_ms = period.map(|period| now_ms().saturating_add(period - CLOCK_TOLERANCE_MS));
                 let response = client
                     .send(To::Controller, &RenewDelegationTokenRequest { hmac, renew_period_ms })
                     .await?;
                 check(response.error_code, &format!("renew token {id}"))?;
+                if wanted_ms > Some(response.expiry_timestamp_ms) {
+                    output::warning(
+                        "the token expires earlier than requested: delegation.token.expiry.time.ms limits each \
+                         renewal, and the token's maximum lifetime limits them all",
+                    );
+                }
                 print_expiry(cluster, id, "expires", response.expiry_timestamp_ms);
             }
             DelegationTokenCommand::Expire { id, after } => {

@@ -93,7 +93,11 @@ fn a_delegation_token_authenticates_until_it_is_expired() {
     assert!(jaas.contains(listed("list --json --show-hmac")[0]["hmac"].as_str().unwrap()));
     assert!(stderr(&token_as("alice", "create --owner bob")).contains("CreateTokens"));
     let id = token["id"].as_str().unwrap();
-    assert!(token_as("alice", &format!("renew {id} --period 1h")).status.success());
+    assert!(
+        stderr(&token_as("alice", &format!("renew {id} --period 3d"))).contains("earlier than requested")
+    );
+    let renewed = token_as("alice", &format!("renew {id} --period 1h"));
+    assert!(renewed.status.success() && !stderr(&renewed).contains("earlier"), "{renewed:?}");
     assert!(listed("list --json")[0]["expiry_timestamp_ms"].as_i64() < token["expiry_timestamp_ms"].as_i64());
     assert!(stderr(&token_as("alice", &format!("expire {id} --after 2h"))).contains("expires earlier"));
     assert!(token_as("alice", &format!("expire {id}")).status.success());
