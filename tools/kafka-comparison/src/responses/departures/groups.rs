@@ -1,5 +1,7 @@
 //! The departures of consumer, share and Streams groups and of client metrics. Each is a row of docs/reference/compatibility.md.
 
+use std::collections::BTreeSet;
+
 use chronik_protocol::ApiKey;
 
 use super::{ANY_ERROR, ANYTHING, Context, Departure, NOTHING, Rule};
@@ -90,6 +92,30 @@ fn acquired(exchange: &Exchange) -> i64 {
     exchange.response.iter().map(term).sum()
 }
 
+/// Returns the descriptions of the batches in a ShareFetch response that contain acquired records.
+fn acquired_batches(exchange: &Exchange) -> Vec<&str> {
+    let mut batches = Vec::new();
+    for records in exchange.response.iter().filter(|line| line.field == "records") {
+        let offsets = |field: &str| {
+            let lines = exchange.response.iter().filter(|line| line.element.starts_with(&records.element));
+            let values = lines.filter(|line| line.field == field).filter_map(|line| line.value.parse().ok());
+            values.collect::<BTreeSet<i64>>()
+        };
+        let (firsts, lasts) = (offsets("first_offset"), offsets("last_offset"));
+        let is_acquired = |batch: &&str| {
+            let range = batch.split_once(',').and_then(|(range, _)| range.split_once(" to "));
+            let range = range.and_then(|(from, to)| from.parse::<i64>().ok().zip(to.parse::<i64>().ok()));
+            range.is_some_and(|(from, to)| {
+                firsts.iter().zip(&lasts).any(|(first, last)| from <= *last && *first <= to)
+            })
+        };
+        let described =
+            records.value.split("b\"offsets ").map(|batch| batch.trim_end_matches([',', ' ', ']']));
+        batches.extend(described.filter(is_acquired));
+    }
+    batches
+}
+
 /// The departures after which the servers' groups differ, so that the history ends.
 pub(super) static DIVERGING: &[Departure] = &[
     Departure {
@@ -127,6 +153,36 @@ pub(super) static DIVERGING: &[Departure] = &[
                     .position(|exchange| exchange.request.iter().any(|line| line.field == "max_records"));
                 fetched.is_some_and(|at| context.earlier.iter().skip(at).any(is_offset_reset))
             },
+        }],
+    },
+    Departure {
+        what: "AlterShareGroupOffsets for a new group, without a known partition",
+        why: "Kafka creates an empty group",
+        rules: &[Rule {
+            apis: &[ApiKey::ShareGroupDescribe],
+            paths: &["groups"],
+            kafka: &["NONE"],
+            chronik: &["GROUP_ID_NOT_FOUND"],
+            when: |context| {
+                let is_in_vain = |exchange: &Exchange| {
+                    let mut errors =
+                        exchange.response.iter().filter(|line| line.list == "responses.partitions");
+                    exchange.request.iter().any(|line| line.field == "start_offset")
+                        && !errors.any(|line| line.field == "error_code" && line.value == "NONE")
+                };
+                context.earlier.iter().any(is_in_vain)
+            },
+        }],
+    },
+    Departure {
+        what: "ShareFetch that acknowledges from below the start offset to beyond the acquired records",
+        why: "Kafka may throw, and return `UNKNOWN_SERVER_ERROR`",
+        rules: &[Rule {
+            apis: &[ApiKey::ShareFetch],
+            paths: &[""],
+            kafka: &["UNKNOWN_SERVER_ERROR"],
+            chronik: &["NONE"],
+            when: |context| context.chronik.returns("acknowledge_error_code", "INVALID_REQUEST"),
         }],
     },
     Departure {
@@ -508,6 +564,17 @@ pub(super) static DEPARTURES: &[Departure] = &[
             kafka: &["NONE"],
             chronik: &["INVALID_RECORD_STATE"],
             when: |context| context.requested("acknowledge_types").any(|types| types.contains('4')),
+        }],
+    },
+    Departure {
+        what: "Batches between the acquired records of a ShareFetch",
+        why: "Kafka sends them, and the client skips them",
+        rules: &[Rule {
+            apis: &[ApiKey::ShareFetch],
+            paths: &["responses.partitions"],
+            kafka: &["records: something else"],
+            chronik: &["records: something else"],
+            when: |context| acquired_batches(context.kafka) == acquired_batches(context.chronik),
         }],
     },
     Departure {
