@@ -22,9 +22,8 @@ use crate::model::{SearchRequest, SearchResponse};
 use crate::{Search, SearchOptions};
 use fake::Fake;
 
-/// How long a test waits for an expected result. The largest index takes ten seconds of CPU time, and a busy machine
-/// gives a test only a fraction of a core.
-const TIMEOUT: Duration = Duration::from_secs(240);
+/// How long a test waits for an expected result. A busy machine is slow.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Node {
     pub(crate) fake: Arc<Fake>,
