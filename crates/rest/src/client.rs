@@ -111,9 +111,7 @@ pub fn refusal(error: ClientError) -> ApiError {
     };
     let failed = failed(status, &code.name().to_lowercase());
     match code {
-        ErrorCode::KafkaStorageError => failed.hint(
-            "retry once the disk or the object store is available; if an object is lost, use `chronik topic trim`",
-        ),
+        ErrorCode::KafkaStorageError => failed.hint("retry once the disk or the object store is available"),
         _ => failed,
     }
 }
