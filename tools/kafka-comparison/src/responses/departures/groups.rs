@@ -574,7 +574,10 @@ pub(super) static DEPARTURES: &[Departure] = &[
             paths: &["responses.partitions"],
             kafka: &["records: something else"],
             chronik: &["records: something else"],
-            when: |context| acquired_batches(context.kafka) == acquired_batches(context.chronik),
+            when: |context| {
+                let batches = acquired_batches(context.kafka);
+                !batches.is_empty() && batches == acquired_batches(context.chronik)
+            },
         }],
     },
     Departure {
