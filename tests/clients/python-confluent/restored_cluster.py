@@ -129,4 +129,9 @@ def numbered(first, count):
 
 
 def objects(directory):
-    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
+    """Returns the files of a bucket, except those that a running node renames or deletes meanwhile."""
+    found = {}
+    for path in directory.rglob("*"):
+        with contextlib.suppress(FileNotFoundError, IsADirectoryError):
+            found[path] = path.read_bytes()
+    return found

@@ -511,7 +511,8 @@ def test_a_copy_is_detected_with(kind, start, bucket_path, tmp_path):
     if kind != "another URL":
         # As after version 0.2.0.
         (tmp_path / "original/1/storage-owner.json").unlink()
-    shutil.copytree(tmp_path / "original", tmp_path / "copy")
+    with paused(original.nodes[1].process):
+        shutil.copytree(tmp_path / "original", tmp_path / "copy")
     if "later point" in kind:
         original.produce("local", [b"after"])
         original.run("storage", "sync")
@@ -539,7 +540,8 @@ def test_only_the_first_copy_owns_a_copied_bucket(has_place, start, bucket_path,
     copy = start("copy", ONLY_ON_SYNC, url=url)
     copy.run("storage", "sync")
     assert copy.values("events") == numbered(0, 30)
-    shutil.copytree(tmp_path / "copy", tmp_path / "second")
+    with paused(copy.nodes[1].process):
+        shutil.copytree(tmp_path / "copy", tmp_path / "second")
     assert "storage claim" in start("second", ONLY_ON_SYNC, url=url).fails("storage", "sync")
 
 

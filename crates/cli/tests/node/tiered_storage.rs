@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use chronik_client::{Client, ClientOptions, HttpError, Security, To, post_json};
+use chronik_node_launcher::Signal;
 use chronik_protocol::Str;
 use chronik_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use serde_json::{Value, json};
@@ -231,9 +232,11 @@ fn with_uploads(parent: &Path) -> Fleet {
     fleet.ok("topic create events --partitions 1 --config remote.storage.enable=true");
     fleet.produce("events", &lines(0..5));
     fleet.ok("storage sync");
+    fleet.nodes[&1].signal(Signal::STOP);
     assert!(
         Command::new("cp").current_dir(parent).args(["-a", "bucket", "older"]).status().unwrap().success()
     );
+    fleet.nodes[&1].signal(Signal::CONT);
     fleet.produce("events", &lines(5..10));
     fleet.ok("storage sync");
     fleet
