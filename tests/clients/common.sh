@@ -179,9 +179,24 @@ python_tests() {
   need_python
   once "$here/requirements.txt" <(python3 -V) -- install_python_packages
   export PYTHONPATH=$repo/tests/clients PYTHONDONTWRITEBYTECODE=1
+  run_pytest "$work/venv" "$@"
+}
+
+# run_pytest VIRTUAL_ENVIRONMENT ARGUMENT...   runs the suite's pytest files.
+run_pytest() {
   cd "$here"
-  counted ' PASSED +\[' ' (FAILED|ERROR) +\[' "$work/venv/bin/python" -m pytest -v --tb=short --color=no --disable-warnings --show-capture=no \
-    -rfEs --no-fold-skipped -p no:cacheprovider -p chronik_pytest "$@"
+  counted ' PASSED +\[' ' (FAILED|ERROR) +\[' "$1/bin/python" -m pytest -v --tb=short --color=no --disable-warnings --show-capture=no \
+    -rfEs --no-fold-skipped -p no:cacheprovider -p chronik_pytest "${@:2}"
+}
+
+# use_confluent_packages   installs the packages of python-confluent into $confluent/venv, and makes its helpers importable.
+use_confluent_packages() {
+  need_python
+  confluent=$CHRONIK_CLIENTS_DIR/python-confluent
+  mkdir -p "$confluent"
+  here=$repo/tests/clients/python-confluent work=$confluent \
+    once "$repo/tests/clients/python-confluent/requirements.txt" <(python3 -V) -- install_python_packages
+  export PYTHONPATH=$repo/tests/clients:$repo/tests/clients/python-confluent PYTHONDONTWRITEBYTECODE=1
 }
 
 install_python_packages() {
