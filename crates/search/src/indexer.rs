@@ -58,8 +58,9 @@ const WRITER_BYTES_MIN: usize = 15_000_000;
 pub(crate) const ROOM_BYTES_MIN: u64 = 256 << 20;
 /// The interval for removing documents whose records are no longer in the log.
 const PRUNE_EVERY: Duration = Duration::from_secs(5);
-/// The thread's niceness, relative to the broker.
-const NICENESS: i32 = 10;
+/// The thread's niceness, relative to the broker. Unit tests wait for the index, and the tests beside them would
+/// leave it a tenth of its share of the CPU.
+const NICENESS: i32 = if cfg!(test) { 0 } else { 10 };
 
 /// The state of the indexing thread.
 pub(crate) struct Indexer {
