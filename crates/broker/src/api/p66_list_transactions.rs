@@ -4,6 +4,7 @@
 //! The filters are state, producer id, duration (KIP-994) and, from version 2, a regular expression that must match the
 //! whole id (KIP-1152). Ids that the client may not describe are omitted.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
@@ -51,7 +52,9 @@ pub(crate) fn handle(
     };
     let state = |name: &Str| TransactionState::ALL.into_iter().find(|state| state.name() == &**name);
     let unknown = |name: &&Str| state(name).is_none() && !NEVER_SEEN.contains(&&***name);
-    let unknown_state_filters: Vec<Str> = request.state_filters.iter().filter(unknown).cloned().collect();
+    let mut seen = HashSet::new();
+    let distinct = request.state_filters.iter().filter(unknown).filter(|name| seen.insert(&***name));
+    let unknown_state_filters: Vec<Str> = distinct.cloned().collect();
     let filter = ListFilter {
         states: request.state_filters.iter().filter_map(state).collect(),
         producer_ids: Arc::new(request.producer_id_filters.into_iter().collect()),

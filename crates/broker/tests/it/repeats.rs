@@ -15,6 +15,7 @@ use chronik_protocol::messages::delete_records::{
 };
 use chronik_protocol::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use chronik_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use chronik_protocol::messages::list_transactions::ListTransactionsRequest;
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use chronik_records::{BatchBuilder, BatchOptions};
 use tempfile::TempDir;
@@ -91,6 +92,16 @@ async fn offsets_of_a_partition_are_refused_once() {
     let errors: Vec<Vec<i16>> =
         topics.iter().map(|topic| topic.partitions.iter().map(|one| one.error_code).collect()).collect();
     assert_eq!(errors, [[INVALID]]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unknown_transaction_state_is_listed_once() {
+    let (broker, _, _directory) = start().await;
+    let state_filters = ["none", "ongoing", "Dead", "none"].map(Str::from_static).to_vec();
+    let request = ListTransactionsRequest { state_filters, ..Default::default() };
+    let unknown = broker.send(2, &request).await.unknown_state_filters;
+    assert_eq!(unknown, ["none", "ongoing"].map(Str::from_static));
     broker.stop().await;
 }
 

@@ -536,30 +536,6 @@ pub(super) static DEPARTURES: &[Departure] = &[
             when: |context| context.requests("group_id", "\"\""),
         }],
     },
-    Departure {
-        what: "Repeated unknown state in ListTransactions",
-        why: "Kafka lists it once",
-        rules: &[Rule {
-            apis: &[ApiKey::ListTransactions],
-            paths: &[""],
-            kafka: &[
-                "unknown_state_filters: [\"none\"]",
-                "unknown_state_filters: [\"none\", \"ongoing\"]",
-                "unknown_state_filters: [\"ongoing\"]",
-            ],
-            chronik: &[
-                "unknown_state_filters: [\"none\", \"none\"]",
-                "unknown_state_filters: [\"none\", \"none\", \"ongoing\"]",
-                "unknown_state_filters: [\"none\", \"ongoing\", \"ongoing\"]",
-                "unknown_state_filters: [\"ongoing\", \"ongoing\"]",
-            ],
-            when: |context| {
-                context.requested("state_filters").any(|states| {
-                    states.matches("\"none\"").count() > 1 || states.matches("\"ongoing\"").count() > 1
-                })
-            },
-        }],
-    },
 ];
 
 /// The departures after which the servers' transactions differ, so that the history ends.
