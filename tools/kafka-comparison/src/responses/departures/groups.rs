@@ -71,6 +71,13 @@ fn is_offset_reset(exchange: &Exchange) -> bool {
         && exchange.response.iter().all(|line| line.field != "error_code" || line.value == "NONE")
 }
 
+/// Returns whether this request has deleted a group, or a share group's offsets.
+fn is_deletion(exchange: &Exchange) -> bool {
+    let deletes =
+        |line: &Line| line.field == "groups_names" || line.list == "topics" && line.field == "topic_name";
+    exchange.request.iter().any(deletes) && exchange.returns("error_code", "NONE")
+}
+
 /// Returns the number in the first line with this field.
 fn number(lines: &[Line], field: &str) -> Option<i64> {
     lines.iter().find(|line| line.field == field)?.value.parse().ok()
@@ -139,7 +146,7 @@ pub(super) static DIVERGING: &[Departure] = &[
         ],
     },
     Departure {
-        what: "ShareFetch after a reset of the group's offsets",
+        what: "ShareFetch after the group's offsets are reset or deleted",
         why: "Kafka's leader keeps the earlier state until it fails to store it",
         rules: &[Rule {
             apis: &[ApiKey::ShareFetch],
@@ -151,7 +158,8 @@ pub(super) static DIVERGING: &[Departure] = &[
                     .earlier
                     .iter()
                     .position(|exchange| exchange.request.iter().any(|line| line.field == "max_records"));
-                fetched.is_some_and(|at| context.earlier.iter().skip(at).any(is_offset_reset))
+                let drops_state = |exchange| is_offset_reset(exchange) || is_deletion(exchange);
+                fetched.is_some_and(|at| context.earlier.iter().skip(at).any(drops_state))
             },
         }],
     },
@@ -250,14 +258,7 @@ pub(super) static DIVERGING: &[Departure] = &[
             paths: &["responses.partitions"],
             kafka: &["NONE", ANY_ERROR],
             chronik: &["NOT_LEADER_OR_FOLLOWER"],
-            when: |context| {
-                context.earlier.iter().any(|exchange| {
-                    let deletes = |line: &Line| {
-                        line.field == "groups_names" || line.list == "topics" && line.field == "topic_name"
-                    };
-                    exchange.request.iter().any(deletes) && exchange.returns("error_code", "NONE")
-                })
-            },
+            when: |context| context.earlier.iter().any(is_deletion),
         }],
     },
     Departure {
