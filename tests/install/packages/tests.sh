@@ -99,7 +99,7 @@ its_bash_completion_completes_commands_and_flags() {
       echo "${COMPREPLY[*]}"
     )
   }
-  [ "$(completions top)" = topic ]
+  [ "$(completions topi)" = topic ]
   [ "$(completions topic create --partit)" = --partitions ]
 }
 
