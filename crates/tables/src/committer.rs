@@ -95,6 +95,7 @@ impl Committer<'_> {
                 return Ok(RoundOutcome { is_behind: true, ..outcome });
             }
             match result {
+                Ok(_) if step == Step::Commit => round.on_committed(),
                 Ok(_) => {}
                 // Appends do not depend on it, and losing a race with another writer is no problem.
                 Err(error) if matches!(step, Step::Compact(_) | Step::Sweep) => {
@@ -121,10 +122,9 @@ impl Committer<'_> {
             (Step::Deliver, _) => {
                 stage_delivery(table).await?.commit(catalog, topic, table, TablePart::DeadLetters).await?
             }
-            (Step::Distrust, _) => {
+            (Step::Rewind, _) => {
                 let mut change = TableChange::empty(table, TablePart::Records);
-                change.properties.cursors =
-                    change.properties.distrusted_cursors(&table.entry.progress).unwrap_or_default();
+                change.properties.rewind(&table.entry.progress);
                 change.commit(catalog, topic, table, TablePart::Records).await?;
             }
             (Step::Publish, _) => catalog.publish(topic, table).await?,
@@ -147,7 +147,7 @@ impl Committer<'_> {
         TableView {
             base: table.records.base(),
             has_undelivered: table.dead_letters.properties.rows < records.dead_letters,
-            needs_distrust: records.distrusted_cursors(&table.entry.progress).is_some(),
+            is_ahead: records.earlier_cursors(&table.entry.progress).is_some(),
             is_published: table.entry.progress == records.progress(),
             is_behind: self.has_partition(table, |cursor, offsets| !offsets.ends_at(cursor)),
         }

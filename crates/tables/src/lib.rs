@@ -8,8 +8,8 @@ mod catalog;
 mod commit;
 mod committer;
 mod error;
+mod history;
 mod host;
-
 mod maintenance;
 mod manifests;
 mod options;
@@ -27,7 +27,6 @@ pub use catalog::{CatalogFailure, CatalogRequest, CatalogTransport, HttpCatalog}
 pub use chronik_store::ObjectStore;
 pub use error::TableError;
 pub use host::{LedPartition, SchemaWithId, TableHost};
-
 pub use options::TableOptions;
 pub use rest_catalog::catalog_routes;
 pub use service::Tables;

@@ -8,6 +8,7 @@ use chronik_meta::TableProgress;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::history::PartitionHistory;
 use crate::partitions::Cursor;
 use crate::rows::ColumnSources;
 
@@ -43,6 +44,7 @@ table_properties! {
     generation: u64 = "chronik.generation",
     /// For each partition, the next offset and the leader epoch before it; null before its first read.
     cursors: Vec<Option<Cursor>> = "chronik.offsets",
+    histories: Vec<PartitionHistory> = "chronik.histories",
     rows: u64 = "chronik.rows",
     dead_letters: u64 = "chronik.dead-letters",
     /// The manifest of the latest dead letters. The dead-letter table lacks them while it has fewer rows.
@@ -75,24 +77,24 @@ impl TableProperties {
         self.cursors.get(partition).copied().flatten()
     }
 
-    /// Returns whether the cluster has forgotten commits. Each is published before the next is made.
-    pub(crate) fn is_ahead_of(&self, published: &TableProgress) -> bool {
-        self.generation > published.generation + 1
+    /// Returns the published cursors, if this is a later commit that has others.
+    pub(crate) fn earlier_cursors(&self, published: &TableProgress) -> Option<Vec<Option<Cursor>>> {
+        let cursor = |index: usize| {
+            let offset = *published.next_offsets.get(index).filter(|offset| **offset >= 0)?;
+            Some(Cursor { offset, epoch: *published.epochs.get(index)? })
+        };
+        let cursors = (0..self.cursors.len()).map(cursor).collect();
+        (self.generation > published.generation && cursors != self.cursors).then_some(cursors)
     }
 
-    /// Returns the cursors with which to continue after the cluster has forgotten commits, if they differ. The logs
-    /// may have gone back too, and reuse the later leader epochs, so only the published ones can show where.
-    pub(crate) fn distrusted_cursors(&self, published: &TableProgress) -> Option<Vec<Option<Cursor>>> {
-        let distrust = |(index, cursor): (usize, &Option<Cursor>)| {
-            let offset = *published.next_offsets.get(index).filter(|offset| **offset >= 0)?;
-            Some(match published.epochs.get(index).copied().unwrap_or(-1) {
-                ..0 => Cursor { offset, epoch: -1 },
-                epoch => Cursor { epoch, ..(*cursor)? },
-            })
-        };
-        let cursors =
-            self.is_ahead_of(published).then(|| self.cursors.iter().enumerate().map(distrust).collect());
-        cursors.filter(|cursors| *cursors != self.cursors)
+    /// Returns to the published cursors. The histories keep the next reads from repeating rows.
+    pub(crate) fn rewind(&mut self, published: &TableProgress) {
+        if let Some(cursors) = self.earlier_cursors(published) {
+            self.cursors = cursors;
+        }
+        for (history, cursor) in self.histories.iter_mut().zip(&self.cursors) {
+            cursor.iter().for_each(|cursor| history.rewind(*cursor));
+        }
     }
 
     pub(crate) fn progress(&self) -> TableProgress {

@@ -1,6 +1,7 @@
 //! Reads the records that a table lacks, and writes the files of its next commit.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use chronik_config::TablePartitioning;
 use chronik_records::Batches;
@@ -10,6 +11,7 @@ use crate::bucket::{Folder, TablePart};
 use crate::catalog::{Catalog, LoadedTable};
 use crate::commit::{LayoutChange, TableChange};
 use crate::error::{Result, unusable};
+use crate::history::{BatchId, PartitionHistory};
 use crate::manifests::{NewManifest, read_manifest};
 use crate::options::TableTopic;
 use crate::parquet_file::FileTarget;
@@ -129,9 +131,28 @@ pub(crate) async fn stage_delivery(table: &LoadedTable) -> Result<TableChange> {
     Ok(change)
 }
 
+/// Compares a history with the batches of these offsets, up to the first damaged one.
+fn compare(history: &mut PartitionHistory, offsets: Range<i64>, bytes: &[u8]) -> Option<i64> {
+    let (mut batches, mut intact) = (Vec::new(), offsets.start);
+    for batch in Batches::new(bytes) {
+        let Some(batch) = batch.ok().filter(|batch| batch.verify_crc().is_ok()) else {
+            return history.compare(offsets.start..intact, &batches);
+        };
+        let header = batch.header();
+        intact = header.next_offset();
+        batches.extend((!header.attributes.is_control()).then(|| BatchId::from(header)));
+    }
+    history.compare(offsets, &batches)
+}
+
 impl Staging<'_> {
     /// Reads the partitions in turns. Each commit begins with another one, so that none starves in a backfill.
     async fn read_all(&mut self, offsets: &mut TopicOffsets) -> Result<()> {
+        let TableProperties { cursors, histories, .. } = &mut self.properties;
+        histories.resize(histories.len().max(offsets.len()), PartitionHistory::default());
+        for (history, cursor) in histories.iter_mut().zip(cursors) {
+            history.trim(cursor.map_or(0, |cursor| cursor.offset));
+        }
         let mut due = VecDeque::from_iter(0..offsets.len());
         due.rotate_left((self.properties.rows ^ self.properties.generation) as usize % offsets.len().max(1));
         while let Some(index) = due.pop_front().filter(|_| !self.converter.is_full()) {
@@ -175,7 +196,6 @@ impl Staging<'_> {
                 Ok(ReadProgress::Continues)
             }
             Ok((ReadOutcome::Diverged(offset), _)) => {
-                tracing::warn!(topic = %topic.name, partition, from, to = offset, "the log has lost records that its table keeps; reading the reused offsets again");
                 *cursor = Cursor { offset, epoch: -1 };
                 Ok(ReadProgress::Continues)
             }
@@ -183,6 +203,11 @@ impl Staging<'_> {
                 Ok(ReadProgress::Failed(format!("its leader has no record at offset {from} yet")))
             }
             Ok((ReadOutcome::Batches(next), bytes)) => {
+                let history = self.properties.histories.get_mut(partition as usize);
+                let reread = history.filter(|history| history.has(from));
+                if let Some(offset) = reread.and_then(|history| compare(history, from..next.offset, &bytes)) {
+                    tracing::warn!(topic = %topic.name, partition, offset, "the log has lost records that its table keeps; adding those that reuse their offsets");
+                }
                 match self.add_batches(partition, &bytes, cursor).await? {
                     ReadProgress::Continues if next.offset >= cursor.offset => {
                         *cursor = next;
@@ -202,6 +227,9 @@ impl Staging<'_> {
         bytes: &[u8],
         cursor: &mut Cursor,
     ) -> Result<ReadProgress> {
+        let Some(history) = self.properties.histories.get_mut(partition as usize) else {
+            return Ok(ReadProgress::Ended);
+        };
         let damaged = |offset: i64, error: &dyn std::fmt::Display| {
             ReadProgress::Failed(format!(
                 "the batch at offset {offset} is unreadable: {error}; see docs/guides/disks.md"
@@ -230,7 +258,10 @@ impl Staging<'_> {
                     Ok(record) if record.offset < cursor.offset => {}
                     Ok(_) if self.converter.is_full() => return Ok(ReadProgress::Ended),
                     Ok(record) => {
-                        self.converter.add(partition, &record).await?;
+                        if !history.has(record.offset) {
+                            self.converter.add(partition, &record).await?;
+                            history.add(batch.header().into(), record.offset);
+                        }
                         *cursor = Cursor {
                             offset: record.offset + 1,
                             epoch: batch.header().partition_leader_epoch,

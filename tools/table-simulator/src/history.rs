@@ -10,6 +10,7 @@ use chronik_simulation_host::{chance, ensure, pick, trace, within};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use crate::backup::Backup;
 use crate::catalog::write_as_another;
 use crate::check::Checker;
 use crate::node::{Network, RunningNode};
@@ -21,6 +22,8 @@ const FAULTY_STEPS: u32 = 240;
 const RECOVERY_STEPS: u32 = 4 * 130;
 /// The clocks' skew, and several periods of maintenance.
 const MAINTENANCE_STEPS: u32 = 4 * 200;
+/// Until the rounds and requests of stopped nodes have ended.
+const SHUTDOWN: Duration = Duration::from_secs(120);
 
 /// How a seed removes records before the table has them. Its kinds are not mixed, as each hides the other.
 #[derive(Clone, Copy, PartialEq)]
@@ -28,6 +31,8 @@ enum RecordLoss {
     None,
     Trims,
     UncleanElections,
+    /// The metadata and the logs go back to a backup.
+    Restore,
 }
 
 struct History {
@@ -49,17 +54,18 @@ pub async fn simulate(seed: u64) -> String {
         network: Network::default(),
         nodes: BTreeMap::new(),
         is_external: seed % 2 == 1,
-        loss: [RecordLoss::None, RecordLoss::Trims, RecordLoss::None, RecordLoss::UncleanElections]
+        loss: [RecordLoss::None, RecordLoss::Trims, RecordLoss::Restore, RecordLoss::UncleanElections]
             [(seed / 2 % 4) as usize],
         has_lost: [false; PARTITIONS],
         syncs: JoinSet::new(),
         checker: Checker::default(),
     };
     NODES.into_iter().for_each(|node| history.restart(node));
-    for _ in 0..FAULTY_STEPS {
-        history.act();
-        history.step(true).await;
+    history.run_with_faults(FAULTY_STEPS / 2).await;
+    if history.loss == RecordLoss::Restore {
+        history.restore_a_backup().await;
     }
+    history.run_with_faults(FAULTY_STEPS / 2).await;
     history.world.lock().fault_percent = 0;
     for _ in 0..RECOVERY_STEPS {
         history.step(false).await;
@@ -74,6 +80,26 @@ pub async fn simulate(seed: u64) -> String {
 impl History {
     fn restart(&mut self, node: NodeId) {
         self.nodes.insert(node, RunningNode::start(&self.world, &self.network, node, self.is_external));
+    }
+
+    async fn run_with_faults(&mut self, steps: u32) {
+        for _ in 0..steps {
+            self.act();
+            self.step(true).await;
+        }
+    }
+
+    async fn restore_a_backup(&mut self) {
+        while self.world.lock().image.table(TOPIC).is_none_or(|table| table.progress.generation == 0) {
+            self.run_with_faults(1).await;
+        }
+        let backup = Backup::take(&self.world.lock());
+        self.run_with_faults(1 << within(2..7)).await;
+        self.syncs = JoinSet::new();
+        self.nodes.clear();
+        sleep(SHUTDOWN).await;
+        backup.restore(&mut self.world.lock());
+        NODES.into_iter().for_each(|node| self.restart(node));
     }
 
     fn act(&mut self) {
@@ -114,7 +140,9 @@ impl History {
                 world.logs[partition].start = allowed.max(world.logs[partition].start);
             }
             30..34
-                if self.loss != RecordLoss::None && world.records.len() > 40 && !self.has_lost[partition] =>
+                if matches!(self.loss, RecordLoss::Trims | RecordLoss::UncleanElections)
+                    && world.records.len() > 40
+                    && !self.has_lost[partition] =>
             {
                 self.has_lost[partition] = true;
                 self.lose_records(world, partition, node);
@@ -145,7 +173,9 @@ impl History {
             }
         }
         let synced = std::iter::from_fn(|| self.syncs.try_join_next()).filter_map(Result::unwrap).max();
-        if synced.is_some() || chance(if has_faults { 25 } else { 3 }) {
+        // Until its first change, the built-in catalog names a state whose files may be deleted.
+        let is_outdated = world.image.table(TOPIC).map(|table| table.version) == world.restored_version;
+        if (synced.is_some() || chance(if has_faults { 25 } else { 3 })) && !is_outdated {
             let content = self.checker.check(&world);
             content.require(&world, synced.unwrap_or(0), "after a sync");
             synced.inspect(|_| reach("a sync succeeded"));

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed assumption fails the seed")]
 
+mod backup;
 mod bucket;
 mod catalog;
 mod check;

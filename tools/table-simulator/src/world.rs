@@ -41,6 +41,8 @@ pub struct World {
     /// The external catalog's tables, by namespace.
     pub external: BTreeMap<String, TableMetadata>,
     pub fault_percent: u64,
+    /// The version of the table's entry in a backup that was restored.
+    pub restored_version: Option<u64>,
 }
 
 pub type SharedWorld = Arc<Mutex<World>>;
@@ -95,6 +97,7 @@ impl World {
             objects: BTreeMap::new(),
             external: BTreeMap::new(),
             fault_percent,
+            restored_version: None,
         }))
     }
 

@@ -199,6 +199,11 @@ mod with_the_feature {
         started.fleet.ok(&format!("topic create orders --config table.enable=true {configs}"));
         started.fleet.produce("orders", &lines(5));
         started.fleet.ok("table sync orders");
+        // The backup has records of a leader epoch that its table does not have yet.
+        started.fleet.stop(1);
+        started.start_node(1, &[]);
+        started.fleet.ok("table sync orders");
+        started.fleet.produce("orders", &lines(4));
         started.fleet.stop(1);
         crate::stored_formats::copy(&started.fleet.data_dir(1), backup.path());
         started.start_node(1, &[]);
@@ -212,7 +217,7 @@ mod with_the_feature {
         started.start_node(1, &[]);
         started.fleet.produce("orders", &lines(2));
         wait_until("the table is written", || started.fleet.attempt("table sync orders").status.success());
-        assert_eq!(table(&started.fleet, "status")["rows"], 5 + 30 + 2);
+        assert_eq!(table(&started.fleet, "status")["rows"], 5 + 4 + 30 + 2);
     }
 
     #[test]

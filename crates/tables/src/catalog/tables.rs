@@ -65,13 +65,6 @@ impl Catalog {
                     self.load_built_in(&entry, &files, TablePart::DeadLetters, earlier).await?,
                 ),
             };
-            if records.properties.is_ahead_of(&entry.progress) {
-                // Unless this node was only slow, and the entry has changed meanwhile.
-                self.host.catch_up().await?;
-                if self.host.image().table(topic.topic.id) != Some(&entry) {
-                    continue;
-                }
-            }
             return Ok(LoadedTable { entry, files, records, dead_letters });
         }
         Err(TableError::Failed("other nodes keep changing the table".to_owned()))
