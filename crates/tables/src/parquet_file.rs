@@ -26,6 +26,8 @@ pub(crate) const FILE_ROW_BYTES: Capacity<u64> = Capacity::new(256 << 20, 20_000
 pub(crate) const OPEN_FILE_BYTES: Capacity<u64> = Capacity::new(48 << 20, 40_000);
 /// The system columns whose values rarely repeat, so that a dictionary would only cost time.
 const UNIQUE_COLUMNS: [&str; 3] = ["_kafka_offset", "_kafka_key", "_kafka_value"];
+/// Parquet allocates 70 KiB for the dictionary of each column of numbers, so only the first ones have one.
+const NUMBER_DICTIONARIES_MAX: usize = 48;
 /// Manifests have statistics for this many columns, and bounds of at most this size.
 const STATISTICS_COLUMNS_MAX: usize = 100;
 const BOUND_BYTES_MAX: usize = 32;
@@ -76,8 +78,14 @@ impl ParquetFile {
         for unique in UNIQUE_COLUMNS {
             properties = properties.set_column_dictionary_enabled(unique.into(), false);
         }
+        let parquet_schema = ArrowSchemaConverter::new().convert(&schema)?;
+        let columns = parquet_schema.columns();
+        let numbers = columns.iter().filter(|column| column.physical_type() != PhysicalType::BYTE_ARRAY);
+        for column in numbers.skip(NUMBER_DICTIONARIES_MAX) {
+            properties = properties.set_column_dictionary_enabled(column.path().clone(), false);
+        }
         // Parquet's bounds exclude NaN, and engines then skip a file when they look for that.
-        for column in ArrowSchemaConverter::new().convert(&schema)?.columns() {
+        for column in columns {
             if matches!(column.physical_type(), PhysicalType::FLOAT | PhysicalType::DOUBLE) {
                 properties =
                     properties.set_column_statistics_enabled(column.path().clone(), EnabledStatistics::None);
@@ -180,4 +188,22 @@ fn integer(kind: &PrimitiveType, value: i64) -> Option<Datum> {
         PrimitiveType::Timestamptz => Datum::timestamptz_micros(value),
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use arrow_array::{ArrayRef, Int64Array};
+
+    use super::*;
+
+    #[test]
+    fn a_row_of_many_numbers_leaves_room_for_more() {
+        let column = |at: i64| (format!("c{at}"), Arc::new(Int64Array::from(vec![at])) as ArrayRef);
+        let batch = RecordBatch::try_from_iter((0..1_000).map(column)).unwrap();
+        let mut file = ParquetFile::new(batch.schema(), FileShape { schema: 0, row_bytes: 0 }).unwrap();
+        file.write(&batch).unwrap();
+        assert!(file.memory_bytes() < 6 << 20, "{}", file.memory_bytes());
+    }
 }

@@ -122,7 +122,7 @@ struct AvroPlanner<'a> {
 impl AvroPlanner<'_> {
     /// `depth` is the number of fields in the path to the value.
     fn value(&mut self, id: AvroTypeId, depth: usize) -> (ColumnType, AvroPlan) {
-        self.typed(id, depth).unwrap_or((ColumnType::String, AvroPlan::JsonText(id)))
+        self.typed(id, depth).unwrap_or((ColumnType::JsonText, AvroPlan::JsonText(id)))
     }
 
     /// Returns `None` if the value is JSON text.
@@ -133,7 +133,7 @@ impl AvroPlanner<'_> {
             (_, Some(Logical::Time(unit))) => (ColumnType::Time, AvroPlan::Time(unit)),
             (_, Some(Logical::Timestamp(unit))) => (ColumnType::TimestampTz, AvroPlan::Timestamp(unit)),
             (_, Some(Logical::LocalTimestamp(unit))) => (ColumnType::Timestamp, AvroPlan::Timestamp(unit)),
-            (AvroKind::Null | AvroKind::Later(_), _) => (ColumnType::String, AvroPlan::Null),
+            (AvroKind::Null | AvroKind::Later(_), _) => (ColumnType::JsonText, AvroPlan::Null),
             (AvroKind::Boolean, _) => (ColumnType::Boolean, AvroPlan::Boolean),
             (AvroKind::Int, _) => (ColumnType::Int, AvroPlan::Int),
             (AvroKind::Long, _) => (ColumnType::Long, AvroPlan::Long),
@@ -223,7 +223,7 @@ impl AvroPlanner<'_> {
         let present: Vec<_> =
             branches.iter().filter(|id| !is_null(id)).map(|id| &types.get(*id).kind).collect();
         if present.len() <= 1 {
-            let (mut kind, mut plans) = (ColumnType::String, Vec::new());
+            let (mut kind, mut plans) = (ColumnType::JsonText, Vec::new());
             for id in branches {
                 let mut plan = AvroPlan::Null;
                 if !is_null(id) {

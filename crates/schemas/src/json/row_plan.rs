@@ -99,7 +99,7 @@ impl<'a> JsonPlanner<'a> {
 
     /// `depth` is the number of fields in the path to the value.
     fn value(&mut self, schemas: Subschemas<'a>, depth: usize) -> (ColumnType, JsonPlan) {
-        self.typed(schemas, depth).unwrap_or((ColumnType::String, JsonPlan::JsonText))
+        self.typed(schemas, depth).unwrap_or((ColumnType::JsonText, JsonPlan::JsonText))
     }
 
     fn typed(&mut self, schemas: Subschemas<'a>, depth: usize) -> Option<(ColumnType, JsonPlan)> {
@@ -238,7 +238,7 @@ impl<'a> JsonPlanner<'a> {
             plans.insert(name.to_owned(), (position, plan));
         }
         self.open.pop();
-        columns.push(Column::overflow(ADDITIONAL_COLUMN, ColumnType::String));
+        columns.push(Column::overflow(ADDITIONAL_COLUMN, ColumnType::JsonText));
         let plan = ObjectPlan { properties: plans, width: columns.len() };
         Some((columns, plan))
     }

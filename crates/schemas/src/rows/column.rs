@@ -28,8 +28,10 @@ pub enum ColumnType {
     Timestamp,
     /// Microseconds since 1970-01-01T00:00Z, in a [`Cell::Long`](crate::Cell::Long).
     TimestampTz,
-    /// UTF-8 text, which is compact JSON for a value that no other type can hold.
+    /// UTF-8 text.
     String,
+    /// Compact JSON of a value that no other type can hold, in a [`Cell::String`](crate::Cell::String).
+    JsonText,
     /// Bytes.
     Binary,
     /// A list, with the type of its elements.

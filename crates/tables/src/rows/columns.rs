@@ -39,6 +39,30 @@ pub(crate) struct ColumnSource {
     /// See [`Column::is_overflow`]. Such a column is distinct from a field of the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_overflow: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    encoding: Option<ColumnEncoding>,
+}
+
+/// How values are stored in a type that others have too. They share no column with those: `"5"` is not `5`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum ColumnEncoding {
+    /// Within this many lists and maps.
+    JsonText(u8),
+    Time,
+}
+
+impl ColumnEncoding {
+    fn of(kind: &ColumnType) -> Option<Self> {
+        match kind {
+            ColumnType::JsonText => Some(Self::JsonText(0)),
+            ColumnType::Time => Some(Self::Time),
+            ColumnType::List(inner) | ColumnType::Map(_, inner) => Some(match Self::of(inner)? {
+                Self::JsonText(depth) => Self::JsonText(depth.saturating_add(1)),
+                Self::Time => Self::Time,
+            }),
+            _ => None,
+        }
+    }
 }
 
 /// Where the cells of a field go.
@@ -188,7 +212,7 @@ impl Evolution<'_> {
         let (mut tags, mut names, mut former) = (HashMap::new(), HashMap::new(), HashMap::new());
         for (at, field) in stored.iter().enumerate() {
             let Some(source) = self.table.sources.get(&field.id) else { continue };
-            tags.extend(source.tags.iter().map(|tag| (tag, at)));
+            source.tags.iter().for_each(|tag| tags.entry(tag).or_insert_with(Vec::new).push(at));
             for (rank, name) in source.names.iter().enumerate() {
                 let index = if rank == 0 { &mut names } else { &mut former };
                 index.entry(name).or_insert_with(Vec::new).push(at);
@@ -200,7 +224,7 @@ impl Evolution<'_> {
             for (column, position) in columns.iter().zip(&mut positions).filter(|(_, found)| found.is_none())
             {
                 let candidates = match pass {
-                    0 => column.tag.iter().filter_map(|tag| tags.get(tag).copied()).collect(),
+                    0 => column.tag.iter().flat_map(|tag| of(&tags, tag)).collect(),
                     1 => of(&names, &column.name),
                     2 => column.aliases.iter().flat_map(|alias| of(&names, alias)).collect(),
                     _ => column
@@ -211,8 +235,10 @@ impl Evolution<'_> {
                         .collect(),
                 };
                 let source = |at: usize| self.table.sources.get(&stored.get(at)?.id);
-                let is_alike =
-                    |at: &usize| source(*at).is_some_and(|one| one.is_overflow == column.is_overflow);
+                let is_alike = |at: &usize| {
+                    source(*at)
+                        .is_some_and(|one| one.is_alike(column) && !(pass == 3 && one.is_sibling(column)))
+                };
                 *position = candidates.into_iter().filter(is_alike).find(|at| claimed.insert(*at));
             }
         }
@@ -349,6 +375,18 @@ fn too_many(path: &str) -> String {
 }
 
 impl ColumnSource {
+    fn is_alike(&self, column: &Column) -> bool {
+        self.is_overflow == column.is_overflow && self.encoding == ColumnEncoding::of(&column.kind)
+    }
+
+    /// Returns whether it holds another field of the column's Protobuf message.
+    fn is_sibling(&self, column: &Column) -> bool {
+        let Some((message, number)) = column.tag.as_ref().and_then(|tag| tag.split_once('#')) else {
+            return false;
+        };
+        self.tags.iter().filter_map(|tag| tag.split_once('#')).any(|own| own.0 == message && own.1 != number)
+    }
+
     fn note(&mut self, column: &Column, schema_id: i32, is_named_here: bool) {
         if is_named_here {
             self.names.retain(|name| *name != column.name);
@@ -363,12 +401,14 @@ impl ColumnSource {
         [&column.name].into_iter().chain(&column.aliases).for_each(|name| add(&mut self.names, name));
         column.tag.iter().for_each(|tag| add(&mut self.tags, tag));
         (self.schema, self.is_overflow) = (self.schema.max(schema_id), column.is_overflow);
+        self.encoding = ColumnEncoding::of(&column.kind);
     }
 }
 
-/// Returns a name that every engine can distinguish from the others: they ignore case, and a dot means nesting.
+/// Returns a name that every engine can distinguish from the others: they ignore case, a dot means nesting, and
+/// DuckDB ends a name at U+0000.
 fn free_name(name: &str, taken: &mut HashSet<String>) -> String {
-    let mut base = name.replace('.', "_");
+    let mut base = name.replace(|letter: char| letter == '.' || letter.is_control(), "_");
     if base.is_empty() || base.to_lowercase().starts_with(RESERVED_PREFIX) {
         base.insert(0, '_');
     }
@@ -392,7 +432,7 @@ fn primitive(kind: &ColumnType) -> Option<PrimitiveType> {
         ColumnType::Time => PrimitiveType::Long,
         ColumnType::Timestamp => PrimitiveType::Timestamp,
         ColumnType::TimestampTz => PrimitiveType::Timestamptz,
-        ColumnType::String => PrimitiveType::String,
+        ColumnType::String | ColumnType::JsonText => PrimitiveType::String,
         ColumnType::Binary => PrimitiveType::Binary,
         ColumnType::List(_) | ColumnType::Map(..) | ColumnType::Struct(_) => return None,
     })

@@ -137,3 +137,50 @@ fn a_renamed_field_takes_the_name_of_a_removed_or_renamed_one() {
         assert_eq!(listed(&table), expected);
     }
 }
+
+fn json(properties: &str) -> Vec<Column> {
+    let text = format!(r#"{{"type":"object","properties":{{{properties}}}}}"#);
+    RowDecoder::new(&ParsedSchema::parse(SchemaType::Json, &text, &[]).unwrap(), &[])
+        .unwrap()
+        .columns()
+        .to_vec()
+}
+
+#[test]
+fn json_text_and_times_share_no_column_with_other_values() {
+    for (first, second) in [
+        (json(r#""x":{"type":"string"}"#), json(r#""x":{"type":["string","integer"]}"#)),
+        (
+            json(r#""x":{"type":"object"}"#),
+            json(r#""x":{"type":"object","properties":{"a":{"type":"string"}}}"#),
+        ),
+        (avro(r#"{"name":"x","type":"null"}"#), avro(r#"{"name":"x","type":["null","long"]}"#)),
+        (
+            avro(r#"{"name":"x","type":"int"}"#),
+            avro(r#"{"name":"x","type":{"type":"int","logicalType":"time-millis"}}"#),
+        ),
+        (protobuf("message O {} O x = 1;"), protobuf("message O { int32 a = 1; } O x = 1;")),
+    ] {
+        let mut table = table();
+        for (id, columns) in [(1, &first), (2, &second), (1, &first), (2, &second)] {
+            assert_eq!(positions(&table.evolve(id, columns, &[]))[0], Some(id as usize - 1), "{columns:?}");
+        }
+        assert_eq!(Vec::from_iter(table.fields.iter().map(|field| &field.name)), ["x", "x_2"]);
+    }
+}
+
+#[test]
+fn a_new_protobuf_number_does_not_take_the_column_that_once_had_its_name() {
+    let mut table = table();
+    for (id, fields) in (1..).zip(["string x = 1;", "string y = 1;", "reserved 1; int32 x = 2;"]) {
+        table.evolve(id, &protobuf(fields), &[]);
+    }
+    assert_eq!(listed(&table), "1 y string, 2 x int");
+}
+
+#[test]
+fn a_name_has_no_control_character() {
+    let mut table = table();
+    table.evolve(1, &json(r#""a\u0000b":{"type":"string"}"#), &[]);
+    assert_eq!(listed(&table), "1 a_b string");
+}

@@ -163,7 +163,7 @@ impl<'a> ProtoPlanner<'a> {
                 (ColumnType::Map(Box::new(key_kind), Box::new(kind)), ProtoPlan::Map(key, value))
             }
             shape => (
-                ColumnType::String,
+                ColumnType::JsonText,
                 ProtoPlan::Merged(MergedPlan::JsonText(field.kind.clone(), shape.clone())),
             ),
         }
@@ -225,5 +225,5 @@ impl<'a> ProtoPlanner<'a> {
 }
 
 fn json_text(kind: &Kind) -> (ColumnType, MergedPlan) {
-    (ColumnType::String, MergedPlan::JsonText(kind.clone(), FieldShape::Explicit))
+    (ColumnType::JsonText, MergedPlan::JsonText(kind.clone(), FieldShape::Explicit))
 }

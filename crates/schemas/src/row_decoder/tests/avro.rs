@@ -72,7 +72,7 @@ fn fields_are_columns() {
     let bytes = b"\x01\x80\x01\0\0\xc0\x3f\0\0\0\0\0\0\0\x80\x01\x04hi\x02\xff\x02ab";
     check(
         &record("R", &types),
-        "f0 Int, f1 Long, f2 Float, f3 Double, f4 Boolean, f5 String, f6 Binary, f7 String, f8 Binary, f9 String",
+        "f0 Int, f1 Long, f2 Float, f3 Double, f4 Boolean, f5 String, f6 Binary, f7 String, f8 Binary, f9 JsonText",
         &[(bytes, r"-1, 64, 1.5, -0.0, true, 'hi', b'\xff', 'B', b'ab', null")],
     );
     let decoder = decoder(&record("R", &types));
@@ -92,7 +92,7 @@ fn other_top_level_types_are_one_column() {
     );
     check("\"bytes\"", "value Binary", &[(b"no prefix", "b'no prefix'")]);
     check(r#"["null","bytes"]"#, "value Binary", &[(b"\x02\x02a", "b'a'")]);
-    check(&record("R", &[]), "value String", &[(b"", "'{}'")]);
+    check(&record("R", &[]), "value JsonText", &[(b"", "'{}'")]);
     check(UUID, "value String", &[(b"\x01\xab23456789abcdef", "'01ab3233-3435-3637-3839-616263646566'")]);
     check(
         DURATION,
@@ -199,7 +199,7 @@ fn unions_are_nullable_types_or_structs() {
         &[(b"\0\x02", "1"), (b"\x02", "null"), (b"\x04", "error: value: the union has no branch 2")],
     );
     check(r#"["int"]"#, "value Int", &[(b"\0\x02", "1")]);
-    check(r#"["null"]"#, "value String", &[(b"\0", "null")]);
+    check(r#"["null"]"#, "value JsonText", &[(b"\0", "null")]);
     check(
         &format!(r#"["string","null",{NANOS},{}]"#, record("a.R", &["\"int\""])),
         "value (string String, long TimestampTz, +long_nanos Int, R (f0 Int))",
@@ -212,7 +212,7 @@ fn unions_are_nullable_types_or_structs() {
     );
     check(
         &format!("[{},{}]", record("a.R", &[]), record("b.R", &[])),
-        "value (a.R String, b.R String)",
+        "value (a.R JsonText, b.R JsonText)",
         &[(b"\x02", "(null, '{}')")],
     );
 }
@@ -221,7 +221,7 @@ fn unions_are_nullable_types_or_structs() {
 fn recursive_types_are_json_text() {
     check(
         &record("R", &[r#"["null","R"]"#, &array("\"R\"")]),
-        "f0 String, f1 [String]",
+        "f0 JsonText, f1 [JsonText]",
         &[
             (b"\0\0", "null, []"),
             (b"\x02\0\0\x02\0\0\0", r#"'{"f0":null,"f1":[]}', ['{"f0":null,"f1":[]}']"#),
@@ -237,7 +237,7 @@ fn the_layout_is_bounded() {
     let lists = |inner| format!("value {}{inner}{}", "[".repeat(15), "]".repeat(15));
     check(&nested(15), &lists("Int"), &[]);
     let bytes = [&[2; 17][..], &[0; 16]].concat();
-    check(&nested(16), &lists("String"), &[(&bytes, lists("'[1]'").trim_start_matches("value "))]);
+    check(&nested(16), &lists("JsonText"), &[(&bytes, lists("'[1]'").trim_start_matches("value "))]);
     let doubling = (1..14).fold(record("R0", &["\"int\""]), |inner, level| {
         record(&format!("R{level}"), &[&inner, &format!("\"R{}\"", level - 1)])
     });

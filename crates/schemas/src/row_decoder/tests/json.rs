@@ -22,29 +22,28 @@ fn check(schema: &str, accepted: &[(&str, &str)], rejected: &[(&str, &str)]) {
 
 #[test]
 fn schemas_give_their_types() {
-    // Both JSON text and strings are `String` columns, so each case has a value too.
     for (schema, column, value, cell) in [
         (r#"{"type":"string","format":"uuid"}"#, "String", r#""a""#, "'a'"),
         (r#"{"type":["null","boolean"]}"#, "Boolean", "true", "true"),
         (r#"{"type":["integer","number"]}"#, "Double", "1", "1.0"),
-        (r#"{"type":["integer","string"]}"#, "String", r#""a""#, r#"'"a"'"#),
+        (r#"{"type":["integer","string"]}"#, "JsonText", r#""a""#, r#"'"a"'"#),
         (r#"{"enum":["a",null]}"#, "String", r#""other""#, "'other'"),
         (r#"{"enum":[1,2.0]}"#, "Long", "1", "1"),
         (r#"{"enum":[1,2.5]}"#, "Double", "1", "1.0"),
-        (r#"{"enum":[1,"a"]}"#, "String", "1", "'1'"),
+        (r#"{"enum":[1,"a"]}"#, "JsonText", "1", "'1'"),
         (r#"{"type":"number","const":1}"#, "Double", "1", "1.0"),
         (r#"{"const":true}"#, "Boolean", "null", "null"),
         (r#"{"oneOf":[{"type":"null"},{"type":"integer","maximum":0}]}"#, "Long", "1", "1"),
         (r#"{"anyOf":[{"type":"string","format":"date"},{"const":null}]}"#, "Date", r#""1969-12-31""#, "-1"),
-        (r#"{"anyOf":[{"type":"string"},{"type":"integer"}]}"#, "String", "1", "'1'"),
+        (r#"{"anyOf":[{"type":"string"},{"type":"integer"}]}"#, "JsonText", "1", "'1'"),
         (r#"{"type":"array","items":{"type":"integer"}}"#, "[Long]", "[1,null]", "[1, null]"),
-        (r#"{"type":"array","items":[{"type":"integer"}]}"#, "String", "[1, 2]", "'[1,2]'"),
-        (r#"{"type":"array"}"#, "String", "[]", "'[]'"),
-        (r#"{"type":"object","properties":{}}"#, "String", r#"{"a": 1.50}"#, r#"'{"a":1.50}'"#),
-        ("true", "String", "0.12345678901234567890123", "'0.12345678901234567890123'"),
-        (r##"{"$ref":"#"}"##, "String", "1", "'1'"),
-        (r##"{"oneOf":[{"$ref":"#"},{"$ref":"#"}]}"##, "String", "1", "'1'"),
-        (r##"{"type":"array","items":{"$ref":"#"}}"##, "[String]", "[[[]]]", "['[[]]']"),
+        (r#"{"type":"array","items":[{"type":"integer"}]}"#, "JsonText", "[1, 2]", "'[1,2]'"),
+        (r#"{"type":"array"}"#, "JsonText", "[]", "'[]'"),
+        (r#"{"type":"object","properties":{}}"#, "JsonText", r#"{"a": 1.50}"#, r#"'{"a":1.50}'"#),
+        ("true", "JsonText", "0.12345678901234567890123", "'0.12345678901234567890123'"),
+        (r##"{"$ref":"#"}"##, "JsonText", "1", "'1'"),
+        (r##"{"oneOf":[{"$ref":"#"},{"$ref":"#"}]}"##, "JsonText", "1", "'1'"),
+        (r##"{"type":"array","items":{"$ref":"#"}}"##, "[JsonText]", "[[[]]]", "['[[]]']"),
     ] {
         let decoder = decoder(schema);
         assert_eq!(layout(decoder.columns()), format!("value {column}"), "{schema}");
@@ -59,7 +58,7 @@ fn properties_are_columns_and_others_overflow() {
     let columns = decoder(schema).columns().to_vec();
     assert_eq!(
         layout(&columns),
-        "z String, a [(n Long, +_additional String)], next String, +_additional String"
+        "z String, a [(n Long, +_additional JsonText)], next JsonText, +_additional JsonText"
     );
     assert_eq!(columns[0].doc.as_deref(), Some("Last"));
     check(
@@ -90,7 +89,7 @@ fn references_are_followed_and_objects_merged() {
     let schema = ParsedSchema::parse(SchemaType::Json, text, &references).unwrap();
     assert_eq!(
         layout(RowDecoder::new(&schema, &[]).unwrap().columns()),
-        "id Long, at Date, parent (id Long, at String, +_additional String), +_additional String"
+        "id Long, at Date, parent (id Long, at String, +_additional JsonText), +_additional JsonText"
     );
 }
 

@@ -82,7 +82,7 @@ fn cell_text(kind: &ColumnType, cell: &Cell, has_overflow: &mut bool) -> String 
         {
             value.to_string()
         }
-        (ColumnType::String, Cell::String(text)) => format!("'{text}'"),
+        (ColumnType::String | ColumnType::JsonText, Cell::String(text)) => format!("'{text}'"),
         (ColumnType::Binary, Cell::Binary(bytes)) => format!("b'{}'", bytes.escape_ascii()),
         (ColumnType::List(kind), Cell::List(items)) => {
             let texts: Vec<_> = items.iter().map(|item| cell_text(kind, item, has_overflow)).collect();

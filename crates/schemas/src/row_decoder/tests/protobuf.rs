@@ -55,10 +55,10 @@ fn scalars_have_types_that_hold_their_range() {
         ("optional int32", "Int", "null", varint(1, 0), "0"),
         ("g.UInt32Value", "Long", "null", nested(1, &[]), "0"),
         ("g.StringValue", "String", "null", b"\x0a\x03\x0a\x01x\x0a\0".to_vec(), "'x'"),
-        ("g.Value", "String", "null", nested(1, &[varint(1, 0)]), "'null'"),
-        ("g.ListValue", "String", "null", nested(1, &[nested(1, &[varint(4, 1)])]), "'[true]'"),
-        ("g.Struct", "String", "null", nested(1, &[]), "'{}'"),
-        ("g.Empty", "String", "null", nested(1, &[]), "'{}'"),
+        ("g.Value", "JsonText", "null", nested(1, &[varint(1, 0)]), "'null'"),
+        ("g.ListValue", "JsonText", "null", nested(1, &[nested(1, &[varint(4, 1)])]), "'[true]'"),
+        ("g.Struct", "JsonText", "null", nested(1, &[]), "'{}'"),
+        ("g.Empty", "JsonText", "null", nested(1, &[]), "'{}'"),
         (
             "g.Duration",
             "(seconds Long, nanos Int, +_unknown Binary)",
@@ -68,7 +68,7 @@ fn scalars_have_types_that_hold_their_range() {
         ),
         ("repeated sint32", "[Int]", "[]", b"\x08\x01\x0a\x02\x02\x03\x08\x04".to_vec(), "[-1, 1, -2, 2]"),
         ("repeated string", "[String]", "[]", b"\x0a\0\x0a\x01x".to_vec(), "['', 'x']"),
-        ("repeated M", "[String]", "[]", nested(1, &[]), r#"['{"a":[]}']"#),
+        ("repeated M", "[JsonText]", "[]", nested(1, &[]), r#"['{"a":[]}']"#),
     ] {
         let decoder = decoder(&format!("{kind} a = 1; enum E {{ A = 0; B = -5; }}"));
         assert_eq!(layout(decoder.columns()), format!("a {column}, +_unknown Binary"));
@@ -86,7 +86,7 @@ fn message_indexes_select_the_message() {
     assert_eq!(layout(decoder.columns()), "zip_code Int, +_unknown Binary");
     assert_eq!(row(&decoder, value), "5, null");
     assert_eq!(RowDecoder::split(&schema, b"\0\x01"), Ok((&[0][..], &[1][..])));
-    assert_eq!(layout(RowDecoder::new(&schema, b"\0").unwrap().columns()), "value String");
+    assert_eq!(layout(RowDecoder::new(&schema, b"\0").unwrap().columns()), "value JsonText");
     assert_eq!(RowDecoder::split(&schema, b"\x04\x02").unwrap_err().0, "the message indexes are truncated");
     assert_eq!(
         RowDecoder::new(&schema, b"\x02\x04").unwrap_err().0,
