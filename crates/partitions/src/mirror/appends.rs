@@ -119,7 +119,7 @@ impl Partition {
             && source_start <= self.log.log_end_offset()
         {
             link.source_start = link.source_start.max(source_start);
-            self.apply_source_start(link.source_start);
+            self.apply_source_start(self.deletable_start(link));
         }
         Ok(())
     }

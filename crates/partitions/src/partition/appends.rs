@@ -512,9 +512,15 @@ impl Partition {
         mut on_timeout: impl FnMut(i64, u64, Option<WaitingOn>),
     ) -> Ticked {
         let (ticked, _) = self.change(wakers, |state, wakers| {
-            let source_start = state.source_start().filter(|start| *start > self.log.log_start_offset());
+            let (mut waits_for_table, mut source_start) = (false, None);
+            if let Some(link) = state.following_link() {
+                waits_for_table = link.wait_for_table(self.table_hold(), now_ms, self.log.size());
+                source_start =
+                    Some(self.deletable_start(link)).filter(|start| *start > self.log.log_start_offset());
+            }
             let ReplicaRole::Leader(leader) = &mut state.role else { return Ticked::default() };
-            let is_start_pending = source_start.is_some_and(|start| self.apply_source_start(start));
+            let is_start_pending =
+                source_start.is_some_and(|start| self.apply_source_start(start)) || waits_for_table;
             let waiting_on = leader.waiting_on(now_ms);
             leader.expire(now_ms, |AckTimeout { requester, last_offset, waited_ms }| {
                 on_timeout(last_offset, waited_ms, waiting_on);

@@ -1,5 +1,6 @@
 //! The state of a replica whose topic a cluster link has created.
 
+use chronik_base::TableHold;
 use chronik_log::{PartitionKey, PartitionLog};
 use chronik_meta::{Image, MirrorState};
 
@@ -38,6 +39,10 @@ pub(crate) struct LinkedReplica {
     pub(crate) stage: LinkStage,
     /// The source's log start offset. The leader applies it as far as its records are committed.
     pub(crate) source_start: i64,
+    /// The time and the log's size when the topic's table began to hold records below that.
+    table_wait: Option<(u64, u64)>,
+    /// Whether that wait has exceeded its limits.
+    is_table_overdue: bool,
     /// The high watermark when this replica stopped mirroring.
     pub(crate) last_mirrored_commit: i64,
     /// Whether this follower has neither been electable nor had a stream in the current leader epoch.
@@ -45,6 +50,23 @@ pub(crate) struct LinkedReplica {
 }
 
 impl LinkedReplica {
+    /// Returns the offset below which records may be deleted. `table` is the next offset of the topic's table.
+    pub(crate) fn deletable_start(&self, table: Option<i64>) -> i64 {
+        table.filter(|_| !self.is_table_overdue).map_or(self.source_start, |next| next.min(self.source_start))
+    }
+
+    /// Applies the limits of the wait for the table. Returns whether it continues.
+    pub(crate) fn wait_for_table(&mut self, table: Option<(i64, TableHold)>, now_ms: u64, size: u64) -> bool {
+        let Some((_, hold)) = table.filter(|(next, _)| *next < self.source_start) else {
+            (self.table_wait, self.is_table_overdue) = (None, false);
+            return false;
+        };
+        let (since_ms, size_then) = *self.table_wait.get_or_insert((now_ms, size));
+        self.is_table_overdue |= now_ms.saturating_sub(since_ms) >= hold.ms.unsigned_abs()
+            || size.saturating_sub(size_then) >= hold.bytes;
+        !self.is_table_overdue
+    }
+
     /// Returns the offset to which a follower must truncate even if its epochs match the leader's. Later leaders did not
     /// wait for it, and may have copied its uncommitted offsets after a compaction at the source.
     pub(crate) fn reconciled_end(&self, log: &PartitionLog) -> Option<i64> {

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use chronik_base::TableHold;
 use chronik_meta::MirrorState;
 
-use super::link::LinkStage;
+use super::link::{LinkStage, LinkedReplica};
 use super::role::{ReplicaRole, RoleState};
 use super::state::Partition;
 use super::tiers::WriteSource;
@@ -95,8 +96,18 @@ impl Partition {
     /// Returns the offset up to which a link's source has deleted records that are still in the remote log.
     pub fn deleted_at_source(&self) -> Option<i64> {
         let tier = self.tier().filter(|_| self.write_source() == WriteSource::Link)?;
-        let state = self.role.lock();
-        Some(state.source_start()?.min(self.log.high_watermark())).filter(|start| *start > tier.start)
+        let start = self.deletable_start(self.role.lock().following_link()?);
+        Some(start.min(self.log.high_watermark())).filter(|start| *start > tier.start)
+    }
+
+    /// Returns the next offset of the topic's table, and how far deletions wait for it.
+    pub(crate) fn table_hold(&self) -> Option<(i64, TableHold)> {
+        self.settings().log_options.table_hold.map(|hold| (self.log.table_offset(), hold))
+    }
+
+    /// Returns the source's log start offset, as far as the topic's table does not hold it back.
+    pub(crate) fn deletable_start(&self, link: &LinkedReplica) -> i64 {
+        link.deletable_start(self.table_hold().map(|(next, _)| next))
     }
 
     /// Deletes a leader's committed records that the source has deleted. Returns whether that must be repeated.

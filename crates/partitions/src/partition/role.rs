@@ -52,9 +52,9 @@ impl RoleState {
         self.link.as_ref().map(|link| link.stage)
     }
 
-    /// Returns [`LinkedReplica::source_start`] while the topic follows its source.
-    pub(crate) fn source_start(&self) -> Option<i64> {
-        self.link.as_ref().filter(|link| link.stage.state.follows_source()).map(|link| link.source_start)
+    /// Returns the link's state while the topic follows its source.
+    pub(crate) fn following_link(&mut self) -> Option<&mut LinkedReplica> {
+        self.link.as_deref_mut().filter(|link| link.stage.state.follows_source())
     }
 
     /// See [`LinkedReplica::reconciled_end`].
