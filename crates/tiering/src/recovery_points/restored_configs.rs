@@ -17,6 +17,16 @@ pub(super) fn with_overrides(
     overrides: &Configs,
     settings: &Settings,
 ) -> Result<Configs, TieringError> {
+    // Only `chronik topic alter` knows whether the cluster can have a table.
+    let is_allowed = |name: &String, value: &String| {
+        !name.starts_with("table.")
+            || (name == "table.enable" && value == "false" && restored.contains_key(name))
+    };
+    if let Some((name, _)) = overrides.iter().find(|(name, value)| !is_allowed(name, value)) {
+        return Err(TieringError::Conflict(format!(
+            "remove {name:.100} from --config, and set it with `chronik topic alter` after the restore"
+        )));
+    }
     let mut configs = restored.clone();
     configs.extend(overrides.clone());
     if !overrides.is_empty() {
