@@ -40,6 +40,10 @@ pub(crate) enum ControllerCall {
     SyncAll {
         link: [u8; 16],
     },
+    /// Unlike the other syncs, it fails with its error.
+    SyncSchemas {
+        link: [u8; 16],
+    },
     /// Read the wall clock by which promotions time out.
     WallClock,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{BoxFuture, LogLimiter};
+use chronik_base::{BoxFuture, LogLimiter, Uuid};
 use chronik_context::BorrowingFuture;
 use chronik_context::node_calls::{JsonCall, json_payload};
 use chronik_meta::Image;
@@ -17,7 +17,7 @@ use chronik_status::{
 use crate::admin::{cutover, inspect, lifecycle, recopy};
 use crate::auto_creation::{about_to_mirror, is_reserved};
 use crate::broker_api::SchemaSync;
-use crate::calls::LinkCall;
+use crate::calls::{ControllerCall, LinkCall};
 use crate::context::LinkContext;
 use crate::controller::LinkController;
 use crate::error::LinkError;
@@ -168,6 +168,14 @@ impl Links {
     /// The link is unknown or paused, or the syncs take more than a minute.
     pub fn sync<'a>(&'a self, name: &'a str) -> BorrowingFuture<'a, Result<LinkStatus, LinkError>> {
         Box::pin(inspect::sync(&self.controller, name))
+    }
+
+    /// Copies the schemas of a link's source now, if the link syncs them.
+    ///
+    /// # Errors
+    /// A message if the link is paused, or the sync has failed.
+    pub fn sync_schemas(&self, link: Uuid) -> BorrowingFuture<'_, Result<(), String>> {
+        Box::pin(self.controller.call(ControllerCall::SyncSchemas { link: link.0 }))
     }
 
     /// Replaces mirror topics with empty ones, which the link fills again. Local config overrides stay. With

@@ -184,12 +184,16 @@ impl Registry {
         .await
     }
 
-    /// Runs a lookup on the cached state.
+    /// Runs a lookup on the cached state. Fails while that is being read again.
     pub(crate) async fn read_cached<T: Send + 'static>(
         &self,
         look: impl FnOnce(&RegistryState, &CachingParser) -> LookupResult<T> + Send + 'static,
     ) -> LookupResult<T> {
-        self.look(move |loaded, parser| look(&loaded.state, parser)).await
+        self.look(move |loaded, parser| match loaded.progress.is_whole {
+            true => look(&loaded.state, parser),
+            false => Err(RegistryError::store("the schemas are being read again")),
+        })
+        .await
     }
 
     /// Runs a lookup on the cached state, and falls back to [`Registry::read`] if that fails. For immutable data, such

@@ -1,7 +1,7 @@
 //! Why an operation on a table failed.
 
 /// A failure, as a line for an operator.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 pub enum TableError {
     /// The topic does not exist, or has no table.
     #[error("{0}")]

@@ -64,6 +64,12 @@ pub trait TableHost: Send + Sync + 'static {
     /// Waits until the records that this node has acknowledged are committed. Returns false if some are not in time.
     fn make_readable(&self, topic: TopicId) -> BoxFuture<bool>;
 
+    /// Returns whether the node enforces ACLs.
+    fn enforces_acls(&self) -> bool;
+
+    /// Copies the schemas of a link's source now.
+    fn sync_schemas(&self, link: Uuid) -> BoxFuture<Result<(), String>>;
+
     /// Catches up with the schema registry, and returns whether it has one of the subjects.
     fn has_schemas(&self, subjects: SchemaSubjects) -> BoxFuture<Result<bool, String>>;
 

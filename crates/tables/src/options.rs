@@ -64,9 +64,10 @@ impl TableTopic {
         Self { topic: topic.clone(), config: Arc::new(TopicConfig::resolve(&topic.configs, &DEFAULTS)) }
     }
 
-    /// Returns the subjects whose schemas give the columns.
-    pub(crate) fn subjects(&self) -> SchemaSubjects {
-        match self.config.schema_validation_subject {
+    /// Returns the subjects whose schemas give the columns. A producer can name any schema, so with ACLs they are only
+    /// those that every reader of the topic may see.
+    pub(crate) fn subjects(&self, enforces_acls: bool) -> SchemaSubjects {
+        match if enforces_acls { SubjectNameStrategy::Topic } else { self.config.schema_validation_subject } {
             SubjectNameStrategy::Topic => SchemaSubjects::One(format!("{}-value", self.topic.name)),
             SubjectNameStrategy::TopicRecord => SchemaSubjects::StartingWith(format!("{}-", self.topic.name)),
             SubjectNameStrategy::Record => SchemaSubjects::Any,

@@ -83,7 +83,7 @@ impl TableProperties {
             let offset = *published.next_offsets.get(index).filter(|offset| **offset >= 0)?;
             Some(Cursor { offset, epoch: *published.epochs.get(index)? })
         };
-        let cursors = (0..self.cursors.len()).map(cursor).collect();
+        let cursors = (0..published.next_offsets.len()).map(cursor).collect();
         (self.generation > published.generation && cursors != self.cursors).then_some(cursors)
     }
 

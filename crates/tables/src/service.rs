@@ -17,6 +17,7 @@ use crate::error::{Result, TableError};
 use crate::host::TableHost;
 use crate::options::{TableOptions, TableTopic};
 use crate::partitions::{self, TopicOffsets, committer_of};
+use crate::status::{own_table, skipped_offsets};
 
 /// How often the node looks for changes of the metadata.
 const TICK: Duration = Duration::from_millis(250);
@@ -28,11 +29,14 @@ const MAINTENANCE_RETRY: Duration = Duration::from_secs(120);
 /// A sync fails after this many rounds with a problem. One or two are usual while a leader changes.
 const SYNC_FAILURES_MAX: u32 = 4;
 const SYNCS_MAX: usize = 1_000;
+/// Each holds a call to another node, which stops reading heartbeats too while it has 1,024 from this one.
+pub(crate) const FORWARDED_SYNCS_MAX: usize = 256;
 
 /// The tables of a node.
 pub struct Tables {
     pub(crate) catalog: Catalog,
     rounds: Semaphore,
+    pub(crate) forwarded_syncs: Semaphore,
     committed: Mutex<BTreeMap<TopicId, Arc<CommittedTable>>>,
     /// Makes the node look at the metadata at once.
     changed: Notify,
@@ -61,6 +65,8 @@ pub(crate) struct TableHealth {
     /// Why the last round did not get all records.
     pub(crate) problem: Option<String>,
     pub(crate) maintenance_problem: Option<String>,
+    /// As of the last round, even if that has failed.
+    pub(crate) skipped_offsets: u64,
 }
 
 impl TableHealth {
@@ -79,6 +85,7 @@ impl Tables {
         Arc::new(Self {
             catalog: Catalog::new(host, options, external),
             rounds: Semaphore::new(ROUNDS_MAX),
+            forwarded_syncs: Semaphore::new(FORWARDED_SYNCS_MAX),
             committed: Mutex::default(),
             changed: Notify::new(),
         })
@@ -196,6 +203,8 @@ impl Tables {
             }
             let is_behind = outcome.as_ref().is_ok_and(|outcome| outcome.is_behind);
             let problem = table.record(&topic, outcome, started, is_periodic);
+            table.health.lock().skipped_offsets =
+                own_table(&self.host().image(), id).map_or(0, |own| skipped_offsets(&own.progress, &offsets));
             settled = (problem.is_none() && !is_behind).then_some(offsets);
             if !is_behind {
                 syncs = respond(syncs, problem.as_ref());
@@ -276,6 +285,7 @@ impl CommittedTable {
             table_id: None,
             problem: None,
             maintenance_problem: None,
+            skipped_offsets: 0,
         };
         Arc::new(Self { health: Mutex::new(health), syncs: Mutex::default(), wake: Notify::new() })
     }

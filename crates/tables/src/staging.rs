@@ -150,6 +150,12 @@ impl Staging<'_> {
     async fn read_all(&mut self, offsets: &mut TopicOffsets) -> Result<()> {
         let TableProperties { cursors, histories, .. } = &mut self.properties;
         histories.resize(histories.len().max(offsets.len()), PartitionHistory::default());
+        // A partition that was added after the table's start begins at 0.
+        let added = (!cursors.is_empty()).then_some(Cursor { offset: 0, epoch: -1 });
+        cursors.resize(cursors.len().max(offsets.len()), added);
+        for (cursor, offsets) in cursors.iter_mut().zip(&*offsets) {
+            *cursor = cursor.or(offsets.as_ref().ok().map(|range| Cursor { offset: range.start, epoch: -1 }));
+        }
         for (history, cursor) in histories.iter_mut().zip(cursors) {
             history.trim(cursor.map_or(0, |cursor| cursor.offset));
         }
@@ -158,15 +164,12 @@ impl Staging<'_> {
         while let Some(index) = due.pop_front().filter(|_| !self.converter.is_full()) {
             let Some(place) = offsets.get_mut(index) else { continue };
             let Ok(range) = place.clone() else { continue };
-            let stored = self.properties.cursor(index);
-            let mut cursor = stored.unwrap_or(Cursor { offset: range.start, epoch: -1 });
+            let Some(mut cursor) = self.properties.cursor(index) else { continue };
             let progress = match range.ends_at(cursor) {
                 true => ReadProgress::Ended,
-                false => self.read(index as i32, &mut cursor, range.end.offset, stored.is_some()).await?,
+                false => self.read(index as i32, &mut cursor, range.end.offset).await?,
             };
-            let cursors = &mut self.properties.cursors;
-            cursors.resize(cursors.len().max(index + 1), None);
-            cursors.splice(index..=index, [Some(cursor)]);
+            self.properties.cursors.splice(index..=index, [Some(cursor)]);
             match progress {
                 ReadProgress::Continues => due.push_back(index),
                 ReadProgress::Ended => {}
@@ -176,22 +179,14 @@ impl Staging<'_> {
         Ok(())
     }
 
-    async fn read(
-        &mut self,
-        partition: i32,
-        cursor: &mut Cursor,
-        end: i64,
-        has_started: bool,
-    ) -> Result<ReadProgress> {
+    async fn read(&mut self, partition: i32, cursor: &mut Cursor, end: i64) -> Result<ReadProgress> {
         let (host, topic, from) = (&*self.catalog.host, &*self.topic.topic, cursor.offset);
         match partitions::read(host, topic, partition, *cursor, end).await {
             Err(problem) => Ok(ReadProgress::Failed(problem)),
             Ok((ReadOutcome::Deleted(offset), _)) => {
-                if has_started {
-                    tracing::warn!(topic = %topic.name, partition, from, to = offset, "records were deleted before their table had them");
-                    self.properties.skipped_offsets += offset.abs_diff(from);
-                    self.properties.skipped_ms = host.wall_ms();
-                }
+                tracing::warn!(topic = %topic.name, partition, from, to = offset, "records were deleted before their table had them");
+                self.properties.skipped_offsets += offset.abs_diff(from);
+                self.properties.skipped_ms = host.wall_ms();
                 *cursor = Cursor { offset, epoch: -1 };
                 Ok(ReadProgress::Continues)
             }

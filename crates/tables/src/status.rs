@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId, TopicId, Uuid};
-use chronik_meta::{Image, Table, TableCommand, Topic};
+use chronik_meta::{Image, Table, TableCommand, TableProgress, Topic};
 use chronik_status::{RemoteNotice, TableDrop, TableList, TableState, TableStatus, count, duration};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -14,8 +14,10 @@ use tokio::task::JoinSet;
 use crate::committer::read_problem;
 use crate::error::{Result, TableError};
 use crate::options::TableTopic;
-use crate::partitions::{self, CALL_TIMEOUT, LedOffsets, TableCall, committer_of, decode, encode};
-use crate::service::{CommittedTable, Tables};
+use crate::partitions::{
+    self, CALL_TIMEOUT, LedOffsets, TableCall, TopicOffsets, committer_of, decode, encode,
+};
+use crate::service::{CommittedTable, FORWARDED_SYNCS_MAX, Tables};
 
 /// How long a sync waits for a backfill.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(600);
@@ -38,6 +40,8 @@ pub struct CommitterFigures {
     pub is_failing: bool,
     /// The time beyond its commit interval since it last had all records.
     pub overdue_ms: u64,
+    /// The offsets that the topic has deleted before the table had them.
+    pub skipped_offsets: u64,
 }
 
 /// What one node knows of a table.
@@ -56,6 +60,16 @@ pub(crate) fn own_table(image: &Image, topic: TopicId) -> Option<&Arc<Table>> {
     image.table(topic).filter(|table| table.cluster == image.cluster_id())
 }
 
+/// Returns how many offsets the topic has deleted before its table had them, with those that its next commit counts.
+pub(crate) fn skipped_offsets(progress: &TableProgress, offsets: &TopicOffsets) -> u64 {
+    // A partition that was added after the table's start begins at 0.
+    let added = std::iter::repeat(if progress.next_offsets.is_empty() { -1 } else { 0 });
+    let deleted = offsets.iter().zip(progress.next_offsets.iter().copied().chain(added)).filter_map(
+        |(offsets, next)| u64::try_from(offsets.as_ref().ok()?.start - next).ok().filter(|_| next >= 0),
+    );
+    progress.skipped_offsets + deleted.sum::<u64>()
+}
+
 impl Tables {
     /// Responds to a call from another node.
     pub fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
@@ -72,7 +86,8 @@ impl Tables {
                 }
                 TableCall::Report { topics } => encode(&self.reports_here(&topics), &[]),
                 TableCall::Sync { topic } => {
-                    encode(&self.sync_here(Uuid(topic)).await.err().map(|error| error.to_string()), &[])
+                    let synced = tokio::time::timeout(SYNC_TIMEOUT, self.sync_here(Uuid(topic))).await;
+                    encode(&synced.map_err(|error| error.to_string())?, &[])
                 }
             }
         })
@@ -149,10 +164,6 @@ impl Tables {
             let offsets = offsets.as_ref().ok()?;
             Some(u64::try_from(offsets.end.offset - table.next_offset(index).max(offsets.start)).unwrap_or(0))
         });
-        // The next commit counts these.
-        let deleted = offsets.iter().zip(&table.progress.next_offsets).filter_map(|(offsets, next)| {
-            u64::try_from(offsets.as_ref().ok()?.start - next).ok().filter(|_| *next >= 0)
-        });
         let committer = committer_of(topic).filter(|_| config.table_enable);
         let reported =
             committer.and_then(|node| reports.get(&node)?.as_ref().ok()?.get(&topic.id)?.problem.clone());
@@ -169,7 +180,7 @@ impl Tables {
             committer,
             rows: progress.rows,
             dead_letters: progress.dead_letters,
-            skipped_offsets: progress.skipped_offsets + deleted.sum::<u64>(),
+            skipped_offsets: skipped_offsets(progress, &offsets),
             lag: lags.sum(),
             unstable_offsets: reports
                 .values()
@@ -213,6 +224,7 @@ impl Tables {
                 topic: image.topic_by_id(&id)?.clone(),
                 is_failing: health.problem.is_some() || health.maintenance_problem.is_some(),
                 overdue_ms: health.overdue_ms(),
+                skipped_offsets: health.skipped_offsets,
             })
         };
         self.committed().into_iter().filter_map(figures).collect()
@@ -236,18 +248,17 @@ impl Tables {
                 let committer = committer_of(&topic);
                 let reported = match committer {
                     None => Err("no partition has a leader; see `chronik cluster status`".to_owned()),
-                    Some(node) if node == self.host().node_id() => {
-                        Ok(self.sync_here(topic.id).await.err().map(|error| error.to_string()))
-                    }
+                    Some(node) if node == self.host().node_id() => Ok(self.sync_here(topic.id).await),
                     Some(node) => {
+                        let _turn = self.forwarded_syncs.try_acquire().map_err(|_| {
+                            format!("{FORWARDED_SYNCS_MAX} syncs are already waiting for other nodes; see `chronik table list`")
+                        })?;
                         let call = TableCall::Sync { topic: topic.id.0 };
-                        call.send(&**self.host(), node, SYNC_TIMEOUT).await.map(|(problem, _)| problem)
+                        call.send(&**self.host(), node, SYNC_TIMEOUT).await.map(|(outcome, _)| outcome)
                     }
                 };
                 let is_final = reported.is_ok();
-                outcome = reported
-                    .and_then(|problem: Option<String>| problem.map_or(Ok(()), Err))
-                    .map_err(TableError::Failed);
+                outcome = reported.map_err(TableError::Failed).flatten();
                 if outcome.is_ok() || (is_final && committer_of(&self.find(name).await?.1) == committer) {
                     break;
                 }
@@ -307,11 +318,14 @@ impl Tables {
                 );
             }
             let progress = own_table(&image, id).map(|table| &table.progress);
-            if let Some(progress) =
-                progress.filter(|one| one.skipped_ms > self.host().wall_ms() - SKIPPED_SHOWN_MS)
-            {
+            let is_shown = |one: &&TableProgress| {
+                health.skipped_offsets > one.skipped_offsets
+                    || one.skipped_ms > self.host().wall_ms() - SKIPPED_SHOWN_MS
+            };
+            if let Some(progress) = progress.filter(is_shown) {
+                let skipped = progress.skipped_offsets.max(health.skipped_offsets);
                 add(
-                    format!("lacks {} that the topic deleted first", count(progress.skipped_offsets, "offset", "offsets")),
+                    format!("lacks {} that the topic deleted first", count(skipped, "offset", "offsets")),
                     "raise table.retention.hold.ms and table.retention.hold.bytes, and sync before you pause or trim".to_owned(),
                 );
             }

@@ -142,3 +142,11 @@ def test_a_table_needs_read_on_its_topic(stack, tmp_path, directory):
         PyIceberg(cluster.address, directory)
     with pytest.raises(duckdb.Error, match="401|Unauthorized"):
         DuckDb(cluster.address, directory).rows("readable")
+
+    schema = tmp_path / "secret.avsc"
+    schema.write_text('{"type":"record","name":"Secret","fields":[{"name":"secret_field","type":"int"}]}')
+    chronik("topic", "alter", "readable", "--set=schema.validation.subject.name.strategy=RecordNameStrategy")
+    chronik("schema", "register", "hidden-value", str(schema))
+    chronik("produce", "readable", "--value-schema-subject=hidden-value", input='{"secret_field":1}\n')
+    assert "2 rows" in chronik("table", "sync", "readable")
+    assert "secret_field" not in request(cluster, "GET", f"namespaces/{RECORDS}/tables/readable", auth=alice).text

@@ -135,6 +135,14 @@ impl TableHost for SimulatedHost {
         Box::pin(std::future::ready(true))
     }
 
+    fn enforces_acls(&self) -> bool {
+        false
+    }
+
+    fn sync_schemas(&self, _: Uuid) -> BoxFuture<Result<(), String>> {
+        unreachable!("the topic is no mirror")
+    }
+
     fn has_schemas(&self, _: SchemaSubjects) -> BoxFuture<Result<bool, String>> {
         request(&self.world, self.node, "read the registry".to_owned(), |_| true)
     }

@@ -12,6 +12,8 @@ mod requests;
 mod safeguards;
 mod security;
 mod stops;
+#[cfg(feature = "tables")]
+mod tables;
 
 use std::time::Duration;
 

@@ -48,6 +48,9 @@ fn a_plain_build_names_the_command_that_builds_tables() {
 
 #[cfg(feature = "tables")]
 mod with_the_feature {
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::{TcpListener, TcpStream};
+
     use super::*;
     use crate::common::{run, stderr, stdout};
 
@@ -153,6 +156,57 @@ mod with_the_feature {
     }
 
     #[test]
+    fn what_a_failing_table_misses_in_a_new_partition_is_reported_at_once() {
+        let TableFleet { fleet, bucket } = TableFleet::start(1, &[]);
+        fleet.ok("topic create orders --partitions 1 --config table.enable=true");
+        let location =
+            table(&fleet, "sync")["metadata_location"].as_str().unwrap()["file://".len()..].to_owned();
+        let aside = bucket.path().join("aside");
+        std::fs::rename(&location, &aside).unwrap();
+        fleet.ok("topic alter orders --partitions 2");
+        fleet.produce("orders --partition 1", &lines(5));
+        fleet.ok("topic trim orders --partition 1 --to-offset 4");
+        assert_eq!(table(&fleet, "status")["skipped_offsets"], 4);
+        assert!(post(&fleet.address(1), "orders").is_ok_and(|line| line.contains(" 409 ")));
+        wait_until("the status names the gap", || fleet.status().to_string().contains("lacks 4 offsets"));
+        std::fs::rename(&aside, &location).unwrap();
+        let synced = table(&fleet, "sync");
+        assert_eq!((&synced["rows"], &synced["skipped_offsets"]), (&1.into(), &4.into()));
+    }
+
+    /// Requests a sync, and returns the response's first line.
+    fn post(address: &str, topic: &str) -> std::io::Result<String> {
+        let mut line = String::new();
+        BufReader::new(start_post(address, topic)?).read_line(&mut line)?;
+        Ok(line)
+    }
+
+    fn start_post(address: &str, topic: &str) -> std::io::Result<TcpStream> {
+        let mut stream = TcpStream::connect(address)?;
+        let headers = "Content-Type: application/json\r\nContent-Length: 2";
+        write!(stream, "POST /v1/tables/{topic}/sync HTTP/1.1\r\nHost: {address}\r\n{headers}\r\n\r\n{{}}")?;
+        Ok(stream)
+    }
+
+    #[test]
+    fn waiting_syncs_leave_room_for_the_other_calls_between_nodes() {
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        let catalog = format!("--table-catalog-url=http://{}", silent.local_addr().unwrap());
+        let TableFleet { fleet, bucket: _bucket } = TableFleet::start(3, &[&catalog]);
+        fleet.topic_on("orders", "1");
+        fleet.ok("topic alter orders --set table.enable=true");
+        let waiting = Vec::from_iter((0..257).map(|_| start_post(&fleet.address(2), "orders").unwrap()));
+        waiting.iter().for_each(|stream| stream.set_nonblocking(true).unwrap());
+        wait_until("a sync is rejected", || {
+            waiting.iter().any(|stream| {
+                let mut response = [0; 2_000];
+                stream.peek(&mut response).is_ok()
+                    && String::from_utf8_lossy(&response).contains("256 syncs are already waiting")
+            })
+        });
+    }
+
+    #[test]
     fn another_node_continues_the_table_and_a_partition_without_a_leader_fails_only_the_sync() {
         let mut started = TableFleet::start(3, &[]);
         let fleet = &mut started.fleet;
@@ -245,6 +299,9 @@ mod with_the_feature {
         let before = table(&fleet, "sync");
         fleet.ok("storage sync");
         fleet.ok("topic delete orders");
+        assert!(
+            fleet.fails("topic restore orders --config table.enable=TRUE").contains("chronik topic alter")
+        );
         let restored = fleet.attempt("topic restore orders");
         assert!(stderr(&restored).contains("the table of orders is not restored"), "{}", stderr(&restored));
         let after = table(&fleet, "sync");

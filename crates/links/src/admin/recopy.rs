@@ -36,7 +36,17 @@ pub(crate) async fn recopy(
         return Err(unchanged(&missing));
     }
     check_local_groups(context, &names).await?;
-    let plan = describe_plans(link, &plans, LinkSyncStatus::new(LinkSyncKind::Topics));
+    let mut status = LinkSyncStatus::new(LinkSyncKind::Topics);
+    for topic in names.iter().filter_map(|name| image.topic(name)).filter(|topic| image.has_table(topic)) {
+        status.note(LinkNotice::new(
+            format!(
+                "a new copy deletes the table of {}, also its rows that the source no longer has",
+                topic.name
+            ),
+            "to keep it, copy only the stopped partitions with --partitions",
+        ));
+    }
+    let plan = describe_plans(link, &plans, status);
     if !request.dry_run {
         commit_plans(context, link, &mut plans).await;
         check_plans(&plans, "other topics may have been replaced")?;

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::promotion::{drain_topics, finish_sealing};
 use super::syncer::{ALL_SYNCS, LinkSyncer, SchemaSlot};
+use crate::blockers::paused_notice;
 use crate::calls::{CALL_TIMEOUT, ControllerCall, LinkCall, call_peer, parse_response};
 use crate::context::LinkContext;
 use crate::report::{ControllerFaults, ControllerReport};
@@ -132,7 +133,9 @@ impl LinkController {
         call: ControllerCall,
     ) -> Result<T, String> {
         let limit = match call {
-            ControllerCall::SyncTopics { .. } | ControllerCall::SyncAll { .. } => SYNC_TIMEOUT + CALL_TIMEOUT,
+            ControllerCall::SyncTopics { .. }
+            | ControllerCall::SyncAll { .. }
+            | ControllerCall::SyncSchemas { .. } => SYNC_TIMEOUT + CALL_TIMEOUT,
             ControllerCall::Report { .. } | ControllerCall::WallClock => CALL_TIMEOUT,
         };
         let started = Instant::now();
@@ -160,19 +163,33 @@ impl LinkController {
                 json_payload(&self.report(Uuid(link)).ok_or_else(|| self.not_leader()))
             }
             ControllerCall::SyncTopics { link } => {
-                json_payload(&self.sync_now(Uuid(link), &[LinkSyncKind::Topics]).await)
+                json_payload(&self.sync_now(Uuid(link), &[LinkSyncKind::Topics]).await.map(drop))
             }
-            ControllerCall::SyncAll { link } => json_payload(&self.sync_now(Uuid(link), &ALL_SYNCS).await),
+            ControllerCall::SyncAll { link } => {
+                json_payload(&self.sync_now(Uuid(link), &ALL_SYNCS).await.map(drop))
+            }
+            ControllerCall::SyncSchemas { link } => json_payload(&self.sync_schemas(Uuid(link)).await),
             ControllerCall::WallClock => json_payload(&Ok::<_, String>(self.context.node.wall_ms())),
         }
     }
 
-    async fn sync_now(&self, link: Uuid, kinds: &[LinkSyncKind]) -> Result<(), String> {
+    async fn sync_schemas(&self, link: Uuid) -> Result<(), String> {
+        let paused = || self.context.metadata.image().link_by_id(&link).and_then(|link| paused_notice(link));
+        let before = paused();
+        let error = self.sync_now(link, &[LinkSyncKind::Schemas]).await?;
+        // A paused link skips its syncs.
+        error.or(before.or_else(paused).map(|notice| notice.to_string())).map_or(Ok(()), Err)
+    }
+
+    /// Returns the first error of the syncs, if they have run.
+    async fn sync_now(&self, link: Uuid, kinds: &[LinkSyncKind]) -> Result<Option<String>, String> {
         let syncer = self.syncer(link).ok_or_else(|| self.not_leader())?;
         let syncs = Box::pin(async {
+            let mut error = None;
             for kind in kinds {
-                syncer.sync(*kind, LinkSyncCause::Explicit).await;
+                error = error.or(syncer.sync(*kind, LinkSyncCause::Explicit).await);
             }
+            error
         });
         let deposed = async {
             while self.context.metadata.quorum().is_leader() && !self.context.node.is_closing() {

@@ -134,6 +134,15 @@ impl TableHost for BrokerHost {
         Box::pin(async move { broker.replicas().make_readable(topic, FSYNC_WAIT).await })
     }
 
+    fn enforces_acls(&self) -> bool {
+        self.broker.enforces_acls()
+    }
+
+    fn sync_schemas(&self, link: Uuid) -> BoxFuture<Result<(), String>> {
+        let links = self.broker.links().clone();
+        Box::pin(async move { links.sync_schemas(link).await })
+    }
+
     fn has_schemas(&self, subjects: SchemaSubjects) -> BoxFuture<Result<bool, String>> {
         let registry = self.registry.clone();
         Box::pin(async move { registry.has_any_of(subjects).await })

@@ -213,16 +213,23 @@ impl TableService {
     pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
         let (image, topics_max) =
             (self.broker.quorum().image(), self.broker.startup_config().metrics_topics_max);
-        let figures = |topic: &Topic, is_failing, overdue_ms| {
-            let progress = image.table(topic.id).map(|table| table.progress.clone()).unwrap_or_default();
+        let figures = |topic: &Topic, is_failing, overdue_ms, skipped_offsets| {
+            let mut progress = image.table(topic.id).map(|table| table.progress.clone()).unwrap_or_default();
+            progress.skipped_offsets = progress.skipped_offsets.max(skipped_offsets);
             TableFigures { topic: topic.name.to_string(), is_failing, overdue_ms, progress }
         };
         #[cfg(feature = "tables")]
         if let Some(tables) = &self.tables {
-            let all =
-                tables.figures().into_iter().map(|one| figures(&one.topic, one.is_failing, one.overdue_ms));
+            let all = tables
+                .figures()
+                .into_iter()
+                .map(|one| figures(&one.topic, one.is_failing, one.overdue_ms, one.skipped_offsets));
             return metrics::write(page, all.collect(), topics_max);
         }
-        metrics::write(page, self.stalled(&image).map(|topic| figures(topic, true, 0)).collect(), topics_max);
+        metrics::write(
+            page,
+            self.stalled(&image).map(|topic| figures(topic, true, 0, 0)).collect(),
+            topics_max,
+        );
     }
 }

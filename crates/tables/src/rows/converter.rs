@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use chronik_base::{Capacity, SchemaName, SchemaSubjects};
+use chronik_base::{Capacity, SchemaName, SchemaSubjects, Uuid};
 use chronik_config::TablePartitioning;
 use chronik_records::{Record, RecordPart};
 use chronik_schemas::{ParsedSchema, RowDecoder};
@@ -58,8 +58,10 @@ pub(crate) struct Converted {
 
 pub(crate) struct RecordConverter<'a> {
     host: &'a dyn TableHost,
-    /// `None` if the topic has no schemas.
-    subjects: Option<SchemaSubjects>,
+    subjects: SchemaSubjects,
+    has_schemas: bool,
+    /// The link that copies the topic's schemas, which may arrive after their records. `None` once it has run.
+    schema_link: Option<Uuid>,
     schemas: HashMap<SchemaName, Option<KnownSchema>>,
     rows: Destination<'a>,
     dead_letters: Destination<'a>,
@@ -115,10 +117,15 @@ impl<'a> RecordConverter<'a> {
         sources: ColumnSources,
         dead_letters: (&TableMetadata, FileTarget<'a>),
     ) -> Result<Self> {
-        let has_schemas = host.has_schemas(topic.subjects()).await.map_err(registry_failure)?;
+        // A promotion syncs the schemas first, so this must precede the registry's state.
+        let (image, subjects) = (host.image(), topic.subjects(host.enforces_acls()));
+        let mirror = image.linked_topic(&topic.topic.id).filter(|linked| !linked.state.is_promoted());
+        let link = mirror.and_then(|linked| image.link_by_id(&linked.link));
         Ok(Self {
             host,
-            subjects: has_schemas.then(|| topic.subjects()),
+            has_schemas: host.has_schemas(subjects.clone()).await.map_err(registry_failure)?,
+            subjects,
+            schema_link: link.filter(|link| link.settings.syncs_schemas).map(|link| link.id),
             schemas: HashMap::new(),
             rows: Destination::new(topic, TablePart::Records, rows, sources)?,
             dead_letters: Destination::new(
@@ -139,11 +146,15 @@ impl<'a> RecordConverter<'a> {
     }
 
     pub(crate) async fn add(&mut self, partition: i32, record: &Record<'_>) -> Result<()> {
+        if let Some(link) = self.schema_link
+            && let Some(written) = record.written_by(RecordPart::Value)
+            && !self.schemas.contains_key(&written.schema)
+        {
+            Box::pin(self.await_mirrored_schema(link, written.schema)).await?;
+        }
         let outcome = match system::misfit(record) {
             Some(reason) => Err(reason),
-            None if self.subjects.is_some() && record.value.is_some() => {
-                self.add_decoded(partition, record).await?
-            }
+            None if self.has_schemas && record.value.is_some() => self.add_decoded(partition, record).await?,
             None => self.rows.push(partition, record, &RowKind::Raw, None).map_err(reason_of),
         };
         let (destination, is_due) = match outcome {
@@ -204,9 +215,23 @@ impl<'a> RecordConverter<'a> {
         Ok(pushed.map_err(|misfit| mismatch(&reason_of(misfit))))
     }
 
+    /// Runs the link's schema sync, unless the registry has the schema.
+    async fn await_mirrored_schema(&mut self, link: Uuid, name: SchemaName) -> Result<()> {
+        self.look_up(name).await?;
+        if self.has_schemas && matches!(self.schemas.get(&name), Some(Some(_))) {
+            return Ok(());
+        }
+        let failure =
+            |error| format!("the mirror has a record of {name}, which its link has not copied: {error}");
+        self.host.sync_schemas(link).await.map_err(failure)?;
+        self.has_schemas = self.host.has_schemas(self.subjects.clone()).await.map_err(registry_failure)?;
+        self.schemas.remove(&name);
+        self.schema_link = None;
+        Ok(())
+    }
+
     async fn look_up(&mut self, name: SchemaName) -> Result<()> {
-        let Some(subjects) = self.subjects.clone() else { return Ok(()) };
-        let found = self.host.schema(subjects, name).await.map_err(registry_failure)?;
+        let found = self.host.schema(self.subjects.clone(), name).await.map_err(registry_failure)?;
         if self.schemas.len() >= CACHED_MAX.get() {
             // Records that name unknown schemas must not evict the known ones.
             let had_unknown = self.schemas.values().any(Option::is_none);
