@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{Capacity, NodeId, TopicId, Uuid};
-use chronik_meta::Topic;
+use chronik_meta::{TableProgress, Topic};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -151,6 +151,16 @@ pub(crate) fn combine(
         found.map(|(_, offsets)| *offsets).ok_or_else(|| format!("node {leader} does not lead it yet"))
     };
     topic.partitions.iter().map(|(index, _)| of(index)).collect()
+}
+
+/// Returns how many offsets the topic has deleted before its table had them, with those that its next commit counts.
+pub(crate) fn skipped_offsets(progress: &TableProgress, offsets: &TopicOffsets) -> u64 {
+    // A partition that was added after the table's start begins at 0.
+    let added = std::iter::repeat(if progress.next_offsets.is_empty() { -1 } else { 0 });
+    let deleted = offsets.iter().zip(progress.next_offsets.iter().copied().chain(added)).filter_map(
+        |(offsets, next)| u64::try_from(offsets.as_ref().ok()?.start - next).ok().filter(|_| next >= 0),
+    );
+    progress.skipped_offsets + deleted.sum::<u64>()
 }
 
 pub(crate) fn leaders(topic: &Topic) -> BTreeSet<NodeId> {

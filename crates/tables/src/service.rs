@@ -16,8 +16,7 @@ use crate::committer::{Committer, RoundOutcome, StagedCommit};
 use crate::error::{Result, TableError};
 use crate::host::TableHost;
 use crate::options::{TableOptions, TableTopic};
-use crate::partitions::{self, TopicOffsets, committer_of};
-use crate::status::{own_table, skipped_offsets};
+use crate::partitions::{self, TopicOffsets, committer_of, skipped_offsets};
 
 /// How often the node looks for changes of the metadata.
 const TICK: Duration = Duration::from_millis(250);
@@ -204,7 +203,7 @@ impl Tables {
             let is_behind = outcome.as_ref().is_ok_and(|outcome| outcome.is_behind);
             let problem = table.record(&topic, outcome, started, is_periodic);
             table.health.lock().skipped_offsets =
-                own_table(&self.host().image(), id).map_or(0, |own| skipped_offsets(&own.progress, &offsets));
+                self.host().image().table(id).map_or(0, |entry| skipped_offsets(&entry.progress, &offsets));
             settled = (problem.is_none() && !is_behind).then_some(offsets);
             if !is_behind {
                 syncs = respond(syncs, problem.as_ref());

@@ -15,7 +15,7 @@ use crate::committer::read_problem;
 use crate::error::{Result, TableError};
 use crate::options::TableTopic;
 use crate::partitions::{
-    self, CALL_TIMEOUT, LedOffsets, TableCall, TopicOffsets, committer_of, decode, encode,
+    self, CALL_TIMEOUT, LedOffsets, TableCall, committer_of, decode, encode, skipped_offsets,
 };
 use crate::service::{CommittedTable, FORWARDED_SYNCS_MAX, Tables};
 
@@ -58,16 +58,6 @@ type NodeReports = BTreeMap<NodeId, Result<BTreeMap<TopicId, NodeReport>, String
 /// Returns a topic's table, unless it is another cluster's.
 pub(crate) fn own_table(image: &Image, topic: TopicId) -> Option<&Arc<Table>> {
     image.table(topic).filter(|table| table.cluster == image.cluster_id())
-}
-
-/// Returns how many offsets the topic has deleted before its table had them, with those that its next commit counts.
-pub(crate) fn skipped_offsets(progress: &TableProgress, offsets: &TopicOffsets) -> u64 {
-    // A partition that was added after the table's start begins at 0.
-    let added = std::iter::repeat(if progress.next_offsets.is_empty() { -1 } else { 0 });
-    let deleted = offsets.iter().zip(progress.next_offsets.iter().copied().chain(added)).filter_map(
-        |(offsets, next)| u64::try_from(offsets.as_ref().ok()?.start - next).ok().filter(|_| next >= 0),
-    );
-    progress.skipped_offsets + deleted.sum::<u64>()
 }
 
 impl Tables {
