@@ -6,7 +6,7 @@ use chronik_meta::Image;
 use chronik_simulation_host::reach::reach;
 
 use crate::log::PartitionLog;
-use crate::world::{NODES, PARTITIONS, TOPIC, World};
+use crate::world::{NODES, TOPIC, World};
 
 pub struct Backup {
     image: Arc<Image>,
@@ -24,7 +24,7 @@ impl Backup {
         (world.image, world.logs) = (self.image, self.logs);
         world.records[self.records..].iter_mut().for_each(|record| record.is_excused = true);
         world.restored_version = world.image.table(TOPIC).map(|table| table.version);
-        (0..PARTITIONS).for_each(|partition| world.elect(partition, world.leader(partition)));
+        world.begin_epochs();
         NODES.into_iter().for_each(|node| world.update_view(node));
         reach("a backup was restored");
     }

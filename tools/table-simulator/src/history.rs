@@ -46,6 +46,8 @@ struct History {
     /// Each returns the number of records before it, if it succeeds.
     syncs: JoinSet<Option<usize>>,
     checker: Checker,
+    /// Of the table after a restore.
+    generation_min: usize,
 }
 
 pub async fn simulate(seed: u64) -> String {
@@ -59,6 +61,7 @@ pub async fn simulate(seed: u64) -> String {
         has_lost: [false; PARTITIONS],
         syncs: JoinSet::new(),
         checker: Checker::default(),
+        generation_min: 0,
     };
     NODES.into_iter().for_each(|node| history.restart(node));
     history.run_with_faults(FAULTY_STEPS / 2).await;
@@ -94,10 +97,16 @@ impl History {
             self.run_with_faults(1).await;
         }
         let backup = Backup::take(&self.world.lock());
+        // The nodes were stopped for it, so the logs will begin the same epochs at the same offsets twice.
+        if chance(70) {
+            self.world.lock().begin_epochs();
+        }
         self.run_with_faults(1 << within(2..7)).await;
         self.syncs = JoinSet::new();
         self.nodes.clear();
         sleep(SHUTDOWN).await;
+        // The built-in catalog cannot tell the only later commit from one that has failed.
+        self.generation_min = self.checker.check(&self.world.lock()).sizes[0][0] - 1;
         backup.restore(&mut self.world.lock());
         NODES.into_iter().for_each(|node| self.restart(node));
     }
@@ -177,6 +186,8 @@ impl History {
         let is_outdated = world.image.table(TOPIC).map(|table| table.version) == world.restored_version;
         if (synced.is_some() || chance(if has_faults { 25 } else { 3 })) && !is_outdated {
             let content = self.checker.check(&world);
+            let generation = content.sizes.first().map_or(0, |sizes| sizes[0]);
+            ensure!(generation >= self.generation_min, "the table has gone back to generation {generation}");
             content.require(&world, synced.unwrap_or(0), "after a sync");
             synced.inspect(|_| reach("a sync succeeded"));
         }

@@ -126,6 +126,11 @@ impl World {
         Arc::make_mut(&mut self.image).apply(&Command::ChangePartition(change));
     }
 
+    /// As after a restart of all nodes.
+    pub fn begin_epochs(&mut self) {
+        (0..PARTITIONS).for_each(|partition| self.elect(partition, self.leader(partition)));
+    }
+
     pub fn update_view(&mut self, node: NodeId) {
         let view = self.nodes.get_mut(&node).unwrap();
         view.image = self.image.clone();
