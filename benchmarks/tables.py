@@ -6,6 +6,7 @@
   cpu      CPU time per record of copying one Avro topic to a table in a directory: the node's for its own table, and
            the worker's plus the node's for the sink. The two alternate, after one round of warm-up
   latency  a producer with a fixed rate and acks=all on another topic, with and without a backfill
+  memory   a new node's resident memory while 1,000 topics of 2,000 records each get a table at the same time
 
 Both tables are partitioned by day, use Zstandard at level 1, and have one writing thread. Only Chronik's has the
 `_kafka_*` columns. The sink commits every 5 s. Its fixed cost, that of a connector which copies one record per
@@ -38,11 +39,13 @@ from pathlib import Path
 from typing import Any
 
 from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 from servers import JVM_OPTIONS, TIMEOUT_SECONDS, BenchmarkError, Chronik, Server, run
 from tiered_storage import client_config, progress, summary
 
 TOPIC, TINY_TOPIC, PACED_TOPIC = "events", "tiny", "paced"
 PARTITIONS = 6
+MANY_TABLES, RECORDS_OF_EACH = 1000, 2000
 SINK_PROJECT = Path(__file__).with_name("iceberg_sink")
 SINK_COMMIT_INTERVAL_MS = 5000
 FIELDS = {
@@ -312,7 +315,44 @@ def latency(_: ExitStack, node: Chronik, options: argparse.Namespace, samples: S
             samples[f"{name}_p99_ms"].append(percentiles[98])
 
 
-ROWS = {"cpu": cpu, "latency": latency}
+def memory(_: ExitStack, other: Chronik, options: argparse.Namespace, samples: Samples) -> None:
+    for number in range(1, options.rounds + 1):
+        with ExitStack() as stack:
+            parent = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=other.home.parent)))
+            node, bucket = Chronik(stack, parent, other.binary), f"--remote-storage-url=file://{parent}/bucket"
+            topics = [f"{TOPIC}-{index}" for index in range(MANY_TABLES)]
+            progress(f"memory: round {number}")
+            fill_many(node.start(None, bucket), topics)
+            # The restart frees the memory of the writes.
+            samples["without_tables_mib"].append(node.start(None, bucket).memory_mib())
+            admin, start = AdminClient(client_config(node)), time.monotonic()
+            enable = [ConfigEntry("table.enable", "true", incremental_operation=AlterConfigOpType.SET)]
+            changes = admin.incremental_alter_configs([ConfigResource("topic", name, incremental_configs=enable) for name in topics])
+            for change in changes.values():
+                change.result()
+
+            def has_all(node: Chronik = node) -> bool:
+                return all(table["rows"] == RECORDS_OF_EACH for table in request(node, "GET", "/v1/tables")["tables"])
+
+            node.until("the tables had all records", has_all, interval=1)
+            samples["tables_seconds"].append(time.monotonic() - start)
+            samples["tables_peak_mib"].append(node.memory_mib("VmHWM"))
+
+
+def fill_many(node: Chronik, topics: list[str]) -> None:
+    admin, producer = AdminClient(client_config(node)), Producer(client_config(node))
+    for created in admin.create_topics([NewTopic(name, 1, config={"retention.ms": "-1"}) for name in topics]).values():
+        created.result()
+    (schema_id,) = {request(node, "POST", f"/subjects/{name}-value/versions", {"schema": SCHEMA})["id"] for name in topics}
+    records = list(events(schema_id, RECORDS_OF_EACH))
+    producer.list_topics(timeout=TIMEOUT_SECONDS)
+    for name in topics:
+        for timestamp, value in records:
+            producer.produce(name, value, timestamp=timestamp)
+        producer.flush(TIMEOUT_SECONDS)
+
+
+ROWS = {"cpu": cpu, "latency": latency, "memory": memory}
 
 
 def positive(text: str) -> int:
