@@ -290,6 +290,26 @@ fn an_idle_partition_applies_a_log_start_inside_a_batch_once_it_is_committed() {
 }
 
 #[test]
+fn a_table_holds_deleted_records_up_to_its_limit_but_no_open_transaction() {
+    for transactional in [false, true] {
+        let (one, two) = pair();
+        let led = &one.world.partition;
+        let configs = [("table.enable", "true"), ("table.retention.hold.ms", "50")];
+        let configs = configs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let (settings, node) = (chronik_config::Settings::defaults(), chronik_config::NodeConfig::default());
+        led.set_settings(chronik_context::TopicSettings::new("t", &configs, &settings, &node, 1));
+        one.append(batch(BatchOptions { transactional, ..of_producer(7) })).unwrap();
+        two.follow(&one);
+        led.set_source_start(10, 2).unwrap();
+        let start_after = |waited_ms| {
+            led.tick(NOW_MS + waited_ms, false, &mut Wakers::default(), |_, _, _| {});
+            led.log_start()
+        };
+        assert_eq!([0, 49, 50].map(start_after), if transactional { [2, 2, 2] } else { [0, 0, 2] });
+    }
+}
+
+#[test]
 fn the_mirror_of_an_emptied_partition_continues_at_its_end() {
     let (one, two) = pair();
     let gap = SourceBatches::gap(0, 100, -1).unwrap();

@@ -107,7 +107,9 @@ impl Partition {
 
     /// Returns the source's log start offset, as far as the topic's table does not hold it back.
     pub(crate) fn deletable_start(&self, link: &LinkedReplica) -> i64 {
-        link.deletable_start(self.table_hold().map(|(next, _)| next))
+        // The marker of such a transaction may have been skipped, and only the deletion ends it.
+        let has_open = self.log.first_unstable_offset() < link.source_start;
+        link.deletable_start(self.table_hold().filter(|_| !has_open).map(|(next, _)| next))
     }
 
     /// Deletes a leader's committed records that the source has deleted. Returns whether that must be repeated.
