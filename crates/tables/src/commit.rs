@@ -99,7 +99,7 @@ impl TableChange {
             .set_properties(properties.changes(&before.properties)?)?
             .remove_snapshots(&expired_snapshots(before, topic, now_ms))
             .build()?;
-        catalog.commit(topic, table, part, change, properties.progress()).await
+        catalog.commit(topic, table, part, change, properties.progress(&table.entry.progress)).await
     }
 }
 

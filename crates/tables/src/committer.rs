@@ -95,7 +95,6 @@ impl Committer<'_> {
                 return Ok(RoundOutcome { is_behind: true, ..outcome });
             }
             match result {
-                Ok(_) if step == Step::Commit => round.on_committed(),
                 Ok(_) => {}
                 // Appends do not depend on it, and losing a race with another writer is no problem.
                 Err(error) if matches!(step, Step::Compact(_) | Step::Sweep) => {
@@ -147,8 +146,8 @@ impl Committer<'_> {
         TableView {
             base: table.records.base(),
             has_undelivered: table.dead_letters.properties.rows < records.dead_letters,
-            is_ahead: records.earlier_cursors(&table.entry.progress).is_some(),
-            is_published: table.entry.progress == records.progress(),
+            needs_rewind: records.rewound_cursors(&table.entry.progress).is_some(),
+            is_published: table.entry.progress == records.progress(&table.entry.progress),
             is_behind: self.has_partition(table, |cursor, offsets| !offsets.ends_at(cursor)),
         }
     }

@@ -41,6 +41,7 @@ impl PartitionHistory {
     /// Records that the table gets a row.
     pub(crate) fn add(&mut self, batch: BatchId, offset: i64) {
         if self.epochs.last().is_none_or(|last| last.1 != batch.1) {
+            self.epochs.retain(|first| first.0 < batch.0);
             self.epochs.push(batch);
         }
         self.end = offset + 1;

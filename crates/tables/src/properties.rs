@@ -77,19 +77,24 @@ impl TableProperties {
         self.cursors.get(partition).copied().flatten()
     }
 
-    /// Returns the published cursors, if this is a later commit that has others.
-    pub(crate) fn earlier_cursors(&self, published: &TableProgress) -> Option<Vec<Option<Cursor>>> {
-        let cursor = |index: usize| {
-            let offset = *published.next_offsets.get(index).filter(|offset| **offset >= 0)?;
-            Some(Cursor { offset, epoch: *published.epochs.get(index)? })
+    /// Returns the published cursors, if the cluster has forgotten commits that have moved on from them. Each commit
+    /// is published before the next, and its leader epochs before itself.
+    pub(crate) fn rewound_cursors(&self, published: &TableProgress) -> Option<Vec<Option<Cursor>>> {
+        let is_forgotten = match self.generation.saturating_sub(published.generation) {
+            0 => false,
+            1 => self.progress(published).epochs != published.epochs,
+            _ => true,
         };
-        let cursors = (0..published.next_offsets.len()).map(cursor).collect();
-        (self.generation > published.generation && cursors != self.cursors).then_some(cursors)
+        let cursor = |(offset, epoch): (&i64, &i32)| {
+            (*offset >= 0).then_some(Cursor { offset: *offset, epoch: *epoch })
+        };
+        let cursors = published.next_offsets.iter().zip(&published.epochs).map(cursor).collect();
+        (is_forgotten && cursors != self.cursors).then_some(cursors)
     }
 
     /// Returns to the published cursors. The histories keep the next reads from repeating rows.
     pub(crate) fn rewind(&mut self, published: &TableProgress) {
-        if let Some(cursors) = self.earlier_cursors(published) {
+        if let Some(cursors) = self.rewound_cursors(published) {
             self.cursors = cursors;
         }
         for (history, cursor) in self.histories.iter_mut().zip(&self.cursors) {
@@ -97,14 +102,19 @@ impl TableProperties {
         }
     }
 
-    pub(crate) fn progress(&self) -> TableProgress {
+    /// Returns what to publish after `published`.
+    pub(crate) fn progress(&self, published: &TableProgress) -> TableProgress {
+        let epoch = |index: usize| {
+            let own = self.cursor(index).map(|cursor| cursor.epoch);
+            own.max(published.epochs.get(index).copied()).unwrap_or(-1)
+        };
         TableProgress {
             next_offsets: self
                 .cursors
                 .iter()
                 .map(|cursor| cursor.map_or(-1, |cursor| cursor.offset))
                 .collect(),
-            epochs: self.cursors.iter().map(|cursor| cursor.map_or(-1, |cursor| cursor.epoch)).collect(),
+            epochs: (0..self.cursors.len().max(published.epochs.len())).map(epoch).collect(),
             generation: self.generation,
             rows: self.rows,
             dead_letters: self.dead_letters,

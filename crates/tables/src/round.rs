@@ -26,8 +26,8 @@ pub(crate) struct TableView {
     pub(crate) base: CommitBase,
     /// The dead-letter table lacks the dead letters of the last commit.
     pub(crate) has_undelivered: bool,
-    /// The table has moved on from the offsets in the cluster's metadata.
-    pub(crate) is_ahead: bool,
+    /// The cluster has forgotten commits, so its logs may have other records at the table's offsets.
+    pub(crate) needs_rewind: bool,
     /// The cluster's metadata has the table's offsets, which release retention.
     pub(crate) is_published: bool,
     /// A partition's offset is not the one that it had at the start of the round.
@@ -62,8 +62,6 @@ pub(crate) enum Step {
 pub(crate) struct Round {
     /// The base of files that are written, and not known to be committed. They may be from an earlier round.
     staged: Option<CommitBase>,
-    /// The generation that this round is known to have committed.
-    committed: Option<u64>,
     /// The steps that run once, the next one last.
     remaining: Vec<Step>,
     failures: u32,
@@ -75,7 +73,7 @@ impl Round {
         let mut remaining =
             vec![Step::Compact(TablePart::DeadLetters), Step::Compact(TablePart::Records), Step::Stage];
         remaining.splice(..0, sweeps.then_some(Step::Sweep));
-        Self { staged, committed: None, remaining, failures: 0, steps: 0 }
+        Self { staged, remaining, failures: 0, steps: 0 }
     }
 
     /// Returns the next step for a table that was loaded after the previous one.
@@ -90,8 +88,8 @@ impl Round {
         if table.has_undelivered {
             return Step::Deliver;
         }
-        // A crash may have left the commit unpublished, but so may a restore, after which the log has other records.
-        if table.is_ahead && self.committed != Some(table.base.generation) {
+        // Publishing would forget the last offsets that the logs are known to have had.
+        if table.needs_rewind {
             return Step::Rewind;
         }
         if !table.is_published {
@@ -107,11 +105,6 @@ impl Round {
     /// Records that [`Step::Stage`] has written files.
     pub(crate) fn on_staged(&mut self, base: CommitBase) {
         self.staged = Some(base);
-    }
-
-    /// Records that [`Step::Commit`] has succeeded.
-    pub(crate) fn on_committed(&mut self) {
-        self.committed = self.staged.map(|base| base.generation + 1);
     }
 
     /// Records that a change failed, or has an unknown outcome.
@@ -131,7 +124,7 @@ mod tests {
 
     fn view(generation: u64, is_behind: bool) -> TableView {
         let base = CommitBase { generation, ..CommitBase::default() };
-        TableView { base, has_undelivered: false, is_ahead: false, is_published: true, is_behind }
+        TableView { base, has_undelivered: false, needs_rewind: false, is_published: true, is_behind }
     }
 
     fn with_failed_commit() -> Round {
@@ -159,17 +152,6 @@ mod tests {
         }
         assert_eq!(round.next(&view(4, true)), Step::GiveUp);
         assert!(round.has_staged());
-    }
-
-    #[test]
-    fn only_the_rounds_own_commit_is_published_without_reading_it_again() {
-        let ahead = |generation| TableView { is_ahead: true, is_published: false, ..view(generation, false) };
-        assert_eq!(Round::new(None, false).next(&ahead(5)), Step::Rewind);
-        assert_eq!(with_failed_commit().next(&ahead(5)), Step::Rewind);
-        let mut round = Round::new(Some(view(4, true).base), false);
-        round.on_committed();
-        assert_eq!(round.next(&ahead(5)), Step::Publish);
-        assert_eq!(round.next(&ahead(6)), Step::Rewind);
     }
 
     #[test]

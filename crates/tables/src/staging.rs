@@ -140,7 +140,9 @@ fn compare(history: &mut PartitionHistory, offsets: Range<i64>, bytes: &[u8]) ->
         };
         let header = batch.header();
         intact = header.next_offset();
-        batches.extend((!header.attributes.is_control()).then(|| BatchId::from(header)));
+        batches.extend(
+            (!header.attributes.is_control() && header.record_count > 0).then(|| BatchId::from(header)),
+        );
     }
     history.compare(offsets, &batches)
 }
@@ -187,6 +189,10 @@ impl Staging<'_> {
                 tracing::warn!(topic = %topic.name, partition, from, to = offset, "records were deleted before their table had them");
                 self.properties.skipped_offsets += offset.abs_diff(from);
                 self.properties.skipped_ms = host.wall_ms();
+                // Without the first batch of an epoch, its other records cannot be recognised.
+                if let Some(history) = self.properties.histories.get_mut(partition as usize) {
+                    history.compare(from..offset, &[]);
+                }
                 *cursor = Cursor { offset, epoch: -1 };
                 Ok(ReadProgress::Continues)
             }
@@ -205,7 +211,8 @@ impl Staging<'_> {
                 }
                 match self.add_batches(partition, &bytes, cursor).await? {
                     ReadProgress::Continues if next.offset >= cursor.offset => {
-                        *cursor = next;
+                        // The leader knows only the epochs of local records.
+                        *cursor = Cursor { epoch: next.epoch.max(cursor.epoch), ..next };
                         Ok(if next.offset < end { ReadProgress::Continues } else { ReadProgress::Ended })
                     }
                     ReadProgress::Continues => Ok(ReadProgress::Ended),

@@ -65,6 +65,13 @@ impl Catalog {
                     self.load_built_in(&entry, &files, TablePart::DeadLetters, earlier).await?,
                 ),
             };
+            if records.properties.rewound_cursors(&entry.progress).is_some() {
+                // Unless this node was only slow, and the entry has changed meanwhile.
+                self.host.catch_up().await?;
+                if self.host.image().table(topic.topic.id) != Some(&entry) {
+                    continue;
+                }
+            }
             return Ok(LoadedTable { entry, files, records, dead_letters });
         }
         Err(TableError::Failed("other nodes keep changing the table".to_owned()))
@@ -192,6 +199,11 @@ impl Catalog {
     ) -> Result<()> {
         let (before, entry) = (table.part(part), &*table.entry);
         if let Some(external) = &self.external {
+            // So that only a restore can leave the table with leader epochs that the metadata lacks.
+            if progress.epochs != entry.progress.epochs {
+                let progress = TableProgress { epochs: progress.epochs, ..entry.progress.clone() };
+                self.replace_entry(topic, Table { progress, ..entry.clone() }).await?;
+            }
             return external
                 .commit(part.namespace(&self.options), &entry.name, &before.metadata, change.changes)
                 .await;
@@ -207,7 +219,7 @@ impl Catalog {
 
     /// Copies the offsets of an external catalog's table to the metadata.
     pub(crate) async fn publish(&self, topic: &TableTopic, table: &LoadedTable) -> Result<()> {
-        let progress = table.records.properties.progress();
+        let progress = table.records.properties.progress(&table.entry.progress);
         self.replace_entry(topic, Table { progress, ..Table::clone(&table.entry) }).await
     }
 
