@@ -30,7 +30,7 @@ pub struct Table {
 pub struct TableProgress {
     /// For each partition, the offset after the last record that the table has or has skipped; -1 before its first read.
     pub next_offsets: Vec<i64>,
-    /// The leader epoch before each of those; -1 if unknown.
+    /// For each partition, the latest leader epoch that the table has read, also for its next commit; -1 if none.
     pub epochs: Vec<i32>,
     /// The number of the table's commits.
     pub generation: u64,
