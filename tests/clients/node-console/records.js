@@ -57,7 +57,7 @@ test('a long scan shows its progress, stops and continues', async (context) => {
   assert.match(await page.getByRole('status').innerText(), /^1 match so far. Searched [\d,]+ of 230,000 offsets.*Not searched: [\d,]+ older/)
   await checkPage(page)
   await page.getByRole('button', { name: 'Continue' }).click()
-  await page.getByText('Searched all 230,000 offsets').waitFor({ timeout: 120_000 })
+  await page.getByText('Searched all 230,000 offsets').waitFor()
   assert.deepEqual(await page.getByRole('rowheader').allTextContents(), ['229,999', '0'])
   assert.equal(await page.getByRole('progressbar').count(), 0)
 })

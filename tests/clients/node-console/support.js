@@ -14,6 +14,8 @@ const { chromium } = require('playwright-core')
 /** @typedef {import('playwright-core').Page} Page */
 
 const PHONE_WIDTH = 375
+/** Only ends a test that hangs. Beside the other suites on two cores, a click can exceed Playwright's default of 30 s. */
+const ACTION_TIMEOUT_MS = 180_000
 
 const axe = readFileSync(require.resolve('axe-core/axe.min.js'), 'utf8')
 
@@ -36,6 +38,7 @@ runner.after(() => browser.close())
  */
 async function open(context, origin, options = {}, provider = origin) {
   const visitor = await browser.newContext({ baseURL: origin, locale: 'en-GB', timezoneId: 'Asia/Tokyo', ...options })
+  visitor.setDefaultTimeout(ACTION_TIMEOUT_MS)
   const page = await visitor.newPage()
   /** @type {string[]} */
   const problems = []
