@@ -171,6 +171,21 @@ fn shorter_retention_frees_the_disk_without_waiting_for_its_interval() {
     });
 }
 
+#[test]
+fn a_stuck_table_holds_unspilled_batches_only_within_its_hold() {
+    without_any_room(|_, manager| {
+        let [held, released] = [(PENDING.start, 1), (PENDING.start + 1, 0)].map(|(n, bytes)| {
+            let table_hold = Some(chronik_base::TableHold { ms: 0, bytes });
+            let log = manager.partition(&key(n)).unwrap();
+            log.set_options(topic(PartitionOptions { retention_ms: 1, table_hold, ..Default::default() }));
+            log
+        });
+        manager.maintain(i64::MAX / 2);
+        until("the batches expire", || released.log_start_offset() == 3);
+        assert_eq!(held.log_start_offset(), 0);
+    });
+}
+
 /// The number of a file in the reserve. Those from 32 on are kept for deletions.
 fn reserve_number(path: &Path) -> Option<u32> {
     path.strip_prefix("/data/reserve").ok()?.to_str()?.parse().ok()

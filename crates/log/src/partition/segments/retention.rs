@@ -99,12 +99,14 @@ pub(crate) fn apply_retention(
         }
     }
     log.lock().segments.uploads.set_expired(unconfirmed_end);
-    let table_has_all = options.table_hold.is_none() || log.table_offset() >= log.log_end_offset();
-    if is_disk_full && (by_time || nothing_stays) && table_has_all {
+    if is_disk_full && (by_time || nothing_stays) {
+        let table_offset = log.table_offset();
         // On a full disk, unspilled batches may never reach a segment.
         let is_expired = |batch: &TailBatch| {
             let age = now_ms.saturating_sub(batch.max_timestamp);
-            nothing_stays || (batch.max_timestamp >= 0 && age > options.retention_ms)
+            let hold = options.table_hold.filter(|_| batch.last_offset >= table_offset);
+            (nothing_stays || (batch.max_timestamp >= 0 && age > options.retention_ms))
+                && !hold.is_some_and(|hold| hold.keeps(age, 0, options.retention_ms, options.retention_bytes))
         };
         let state = log.lock();
         let mut unspilled = state.head.tail.unspilled();
