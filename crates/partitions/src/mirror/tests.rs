@@ -20,6 +20,7 @@ use crate::partition::appends::{Acks, AppendTime};
 use crate::partition::leader::Subscriber;
 use crate::partition::link::LinkStage;
 use crate::partition::mirror::MirrorPosition;
+use crate::partition::state::Partition;
 use crate::partition::transitions::RoleContext;
 use crate::partition_tests::World;
 
@@ -289,23 +290,46 @@ fn an_idle_partition_applies_a_log_start_inside_a_batch_once_it_is_committed() {
     assert_eq!((new.world.partition.log_start(), new.contents()), (101, vec![(100, 1)]));
 }
 
+fn hold_for_a_table(led: &Partition) {
+    let configs = [("table.enable", "true"), ("table.retention.hold.ms", "50")];
+    let configs = configs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let (settings, node) = (chronik_config::Settings::defaults(), chronik_config::NodeConfig::default());
+    led.set_settings(chronik_context::TopicSettings::new("t", &configs, &settings, &node, 1));
+}
+
+fn start_after(led: &Partition, waited_ms: u64) -> i64 {
+    led.tick(NOW_MS + waited_ms, false, &mut Wakers::default(), |_, _, _| {});
+    led.log_start()
+}
+
+#[test]
+fn the_hold_of_a_table_that_trails_a_moving_start_does_not_run_out() {
+    let (one, two) = pair();
+    let led = &one.world.partition;
+    hold_for_a_table(led);
+    for base_offset in [0, 2, 4] {
+        one.append(batch(BatchOptions { base_offset, ..BatchOptions::default() })).unwrap();
+    }
+    two.follow(&one);
+    for (waited_ms, table_offset) in [(0, 0), (40, 2), (80, 4)] {
+        led.set_source_start(10, table_offset + 2).unwrap();
+        led.log.set_table_offset(table_offset);
+        assert_eq!(start_after(led, waited_ms), table_offset);
+    }
+    assert_eq!(start_after(led, 130), 6);
+}
+
 #[test]
 fn a_table_holds_deleted_records_up_to_its_limit_but_no_open_transaction() {
     for transactional in [false, true] {
         let (one, two) = pair();
         let led = &one.world.partition;
-        let configs = [("table.enable", "true"), ("table.retention.hold.ms", "50")];
-        let configs = configs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let (settings, node) = (chronik_config::Settings::defaults(), chronik_config::NodeConfig::default());
-        led.set_settings(chronik_context::TopicSettings::new("t", &configs, &settings, &node, 1));
+        hold_for_a_table(led);
         one.append(batch(BatchOptions { transactional, ..of_producer(7) })).unwrap();
         two.follow(&one);
         led.set_source_start(10, 2).unwrap();
-        let start_after = |waited_ms| {
-            led.tick(NOW_MS + waited_ms, false, &mut Wakers::default(), |_, _, _| {});
-            led.log_start()
-        };
-        assert_eq!([0, 49, 50].map(start_after), if transactional { [2, 2, 2] } else { [0, 0, 2] });
+        let starts = [0, 49, 50].map(|waited_ms| start_after(led, waited_ms));
+        assert_eq!(starts, if transactional { [2, 2, 2] } else { [0, 0, 2] });
     }
 }
 

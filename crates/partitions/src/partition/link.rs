@@ -33,16 +33,26 @@ impl LinkStage {
     }
 }
 
+/// A deletion that waits for the topic's table.
+#[derive(Debug)]
+struct TableWait {
+    /// The source's log start offset when the wait began.
+    offset: i64,
+    since_ms: u64,
+    /// The log's size when the wait began.
+    size: u64,
+    /// Whether it has exceeded the hold.
+    is_overdue: bool,
+}
+
 /// The part of a role's state that only linked topics have.
 #[derive(Debug, Default)]
 pub(crate) struct LinkedReplica {
     pub(crate) stage: LinkStage,
     /// The source's log start offset. The leader applies it as far as its records are committed.
     pub(crate) source_start: i64,
-    /// The time and the log's size when the topic's table began to hold records below that.
-    table_wait: Option<(u64, u64)>,
-    /// Whether that wait has exceeded its limits.
-    is_table_overdue: bool,
+    /// Present while the topic's table holds records below that.
+    table_wait: Option<TableWait>,
     /// The high watermark when this replica stopped mirroring.
     pub(crate) last_mirrored_commit: i64,
     /// Whether this follower has neither been electable nor had a stream in the current leader epoch.
@@ -52,19 +62,24 @@ pub(crate) struct LinkedReplica {
 impl LinkedReplica {
     /// Returns the offset below which records may be deleted. `table` is the next offset of the topic's table.
     pub(crate) fn deletable_start(&self, table: Option<i64>) -> i64 {
-        table.filter(|_| !self.is_table_overdue).map_or(self.source_start, |next| next.min(self.source_start))
+        let is_overdue = self.table_wait.as_ref().is_some_and(|wait| wait.is_overdue);
+        table.filter(|_| !is_overdue).map_or(self.source_start, |next| next.min(self.source_start))
     }
 
     /// Applies the limits of the wait for the table. Returns whether it continues.
     pub(crate) fn wait_for_table(&mut self, table: Option<(i64, TableHold)>, now_ms: u64, size: u64) -> bool {
-        let Some((_, hold)) = table.filter(|(next, _)| *next < self.source_start) else {
-            (self.table_wait, self.is_table_overdue) = (None, false);
+        let offset = self.source_start;
+        let Some((next, hold)) = table.filter(|(next, _)| *next < offset) else {
+            self.table_wait = None;
             return false;
         };
-        let (since_ms, size_then) = *self.table_wait.get_or_insert((now_ms, size));
-        self.is_table_overdue |= now_ms.saturating_sub(since_ms) >= hold.ms.unsigned_abs()
-            || size.saturating_sub(size_then) >= hold.bytes;
-        !self.is_table_overdue
+        // A table may trail a moving start for ever without being stuck.
+        self.table_wait.take_if(|wait| next >= wait.offset);
+        let wait =
+            self.table_wait.get_or_insert(TableWait { offset, since_ms: now_ms, size, is_overdue: false });
+        wait.is_overdue |= now_ms.saturating_sub(wait.since_ms) >= hold.ms.unsigned_abs()
+            || size.saturating_sub(wait.size) >= hold.bytes;
+        !wait.is_overdue
     }
 
     /// Returns the offset to which a follower must truncate even if its epochs match the leader's. Later leaders did not
