@@ -173,7 +173,7 @@ impl Links {
     /// Copies the schemas of a link's source now, if the link syncs them.
     ///
     /// # Errors
-    /// A message if the link is paused, or the sync has failed.
+    /// A message if the link is paused, or some schemas may not have been copied.
     pub fn sync_schemas(&self, link: Uuid) -> BorrowingFuture<'_, Result<(), String>> {
         Box::pin(self.controller.call(ControllerCall::SyncSchemas { link: link.0 }))
     }

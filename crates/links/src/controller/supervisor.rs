@@ -177,9 +177,6 @@ impl LinkController {
         let paused = || self.context.metadata.image().link_by_id(&link).and_then(|link| paused_notice(link));
         let before = paused();
         let error = self.sync_now(link, &[LinkSyncKind::Schemas]).await?;
-        // Versions that conflict do not keep the others from being copied.
-        let mut syncs = self.syncer(link).into_iter().flat_map(|syncer| syncer.report().syncs);
-        let error = error.filter(|_| !syncs.any(|sync| sync.kind == LinkSyncKind::Schemas && sync.count > 0));
         // A paused link skips its syncs.
         error.or(before.or_else(paused).map(|notice| notice.to_string())).map_or(Ok(()), Err)
     }

@@ -215,19 +215,28 @@ impl<'a> RecordConverter<'a> {
         Ok(pushed.map_err(|misfit| mismatch(&reason_of(misfit))))
     }
 
-    /// Runs the link's schema sync, unless the registry has the schema.
+    /// Runs the link's schema sync, unless the registry has the schema. Only a complete sync proves that the source
+    /// lacks it too.
     async fn await_mirrored_schema(&mut self, link: Uuid, name: SchemaName) -> Result<()> {
-        self.look_up(name).await?;
-        if self.has_schemas && matches!(self.schemas.get(&name), Some(Some(_))) {
+        if self.is_registered(name).await? {
             return Ok(());
         }
-        let failure =
-            |error| format!("the mirror has a record of {name}, which its link has not copied: {error}");
-        self.host.sync_schemas(link).await.map_err(failure)?;
+        let synced = self.host.sync_schemas(link).await;
         self.has_schemas = self.host.has_schemas(self.subjects.clone()).await.map_err(registry_failure)?;
-        self.schemas.remove(&name);
-        self.schema_link = None;
+        match (synced, self.is_registered(name).await?) {
+            (Ok(()), _) => self.schema_link = None,
+            (Err(_), true) => {}
+            (Err(error), false) => {
+                let problem = format!("the mirror has a record of {name}, which its link has not copied");
+                return Err(format!("{problem}: {error}").into());
+            }
+        }
         Ok(())
+    }
+
+    async fn is_registered(&mut self, name: SchemaName) -> Result<bool> {
+        self.look_up(name).await?;
+        Ok(self.has_schemas && matches!(self.schemas.get(&name), Some(Some(_))))
     }
 
     async fn look_up(&mut self, name: SchemaName) -> Result<()> {

@@ -56,27 +56,54 @@ fn a_mirror_keeps_what_its_table_lacks_and_the_table_continues_after_the_promoti
     assert_eq!(synced(&target), [7, 0, 1]);
 }
 
+fn syncing_schemas(clusters: &Clusters, folder: &TempDir) -> String {
+    let path = folder.path().join("source.properties");
+    std::fs::write(&path, format!("schema.registry.url=http://{}\n", clusters.source.address(1))).unwrap();
+    format!("--sync-interval 1h --sync-schemas --source-config {}", path.display())
+}
+
+/// Produces the number 7 as a value of an Avro type.
+fn produce_as(fleet: &Fleet, topic: &str, avro_type: &str) {
+    let file = tempfile::NamedTempFile::with_suffix(".avsc").unwrap();
+    std::fs::write(&file, format!("\"{avro_type}\"")).unwrap();
+    fleet.produce(&format!("{topic} --value-schema-file {}", file.path().display()), "7\n");
+}
+
+fn wait_for_offset(mirror: &Fleet, offset: u64) {
+    wait_until("the mirror has the record", || {
+        mirror.ok("consume orders --format %o,").contains(&format!("{offset},"))
+    });
+}
+
 #[test]
 fn a_record_waits_for_its_schema() {
-    let (Clusters { source, target }, folder) = mirrored(|clusters, folder| {
-        let path = folder.path().join("source.properties");
-        std::fs::write(&path, format!("schema.registry.url=http://{}\n", clusters.source.address(1)))
-            .unwrap();
-        format!("--sync-interval 1h --sync-schemas --source-config {}", path.display())
-    });
-    let write = |version: &str, rows: u64| {
-        let path = folder.path().join("n.avsc");
-        std::fs::write(&path, format!("\"{version}\"")).unwrap();
-        source.produce(&format!("orders --value-schema-file {}", path.display()), "7\n");
-        wait_until("the mirror has the record", || {
-            target.ok("consume orders --format %o,").contains(&format!("{},", rows - 1))
-        });
-    };
-    write("int", 4);
+    let (Clusters { source, target }, _folder) = mirrored(syncing_schemas);
+    produce_as(&source, "orders", "int");
+    wait_for_offset(&target, 3);
     assert_eq!(synced(&target), [4, 0, 0]);
-    write("long", 5);
+    produce_as(&source, "orders", "long");
+    wait_for_offset(&target, 4);
     target.ok("link pause old");
     assert!(target.fails("table sync orders").contains("which its link has not copied: link old is paused"));
     target.ok("link resume old");
     assert_eq!(synced(&target), [5, 0, 0]);
+}
+
+#[test]
+fn a_record_waits_while_its_own_schema_conflicts() {
+    let (Clusters { source, target }, _folder) = mirrored(|clusters, folder| {
+        clusters.target.ok("topic create first second");
+        produce_as(&clusters.target, "first", "float");
+        produce_as(&clusters.target, "second", "double");
+        syncing_schemas(clusters, folder)
+    });
+    source.ok("topic create conflicting copied");
+    for (topic, avro_type) in [("orders", "int"), ("conflicting", "long"), ("copied", "float")] {
+        produce_as(&source, topic, avro_type);
+    }
+    wait_for_offset(&target, 3);
+    assert!(target.fails("table sync orders").contains("2 of 3 schema versions cannot be copied"));
+    target.ok("schema delete first-value");
+    target.ok("schema delete first-value --permanent");
+    assert_eq!(synced(&target), [4, 0, 0]);
 }
