@@ -38,6 +38,11 @@ impl PartitionHistory {
         offset < self.end
     }
 
+    /// Returns the offset after the last row.
+    pub(crate) fn end(&self) -> i64 {
+        self.end
+    }
+
     /// Records that the table gets a row.
     pub(crate) fn add(&mut self, batch: BatchId, offset: i64) {
         if self.epochs.last().is_none_or(|last| last.1 != batch.1) {

@@ -21,6 +21,9 @@ pub trait LedPartition: Send + Sync {
     /// Returns the high watermark, which is beyond the last stable offset while a transaction is open.
     fn high_watermark(&self) -> i64;
 
+    /// Returns the offset below which compaction may have removed records.
+    fn compacted_end(&self) -> i64;
+
     /// Reads about `max_bytes` of whole batches, at least one if there is any, without aborted transactions. Returns
     /// them with the offset after them.
     fn read(&self, offsets: Range<i64>, max_bytes: usize) -> BoxFuture<Result<(Bytes, i64), String>>;
@@ -67,7 +70,7 @@ pub trait TableHost: Send + Sync + 'static {
     /// Returns whether the node enforces ACLs.
     fn enforces_acls(&self) -> bool;
 
-    /// Copies the schemas of a link's source now.
+    /// Copies the schemas of a link's source now. After an error, some may be missing.
     fn sync_schemas(&self, link: Uuid) -> BoxFuture<Result<(), String>>;
 
     /// Catches up with the schema registry, and returns whether it has one of the subjects.

@@ -57,6 +57,8 @@ pub(crate) enum TableCall {
 pub(crate) struct ReadableOffsets {
     pub(crate) start: i64,
     pub(crate) end: Cursor,
+    /// See [`LedPartition::compacted_end`](crate::LedPartition::compacted_end).
+    pub(crate) compacted_end: i64,
 }
 
 impl ReadableOffsets {
@@ -76,8 +78,8 @@ pub(crate) type TopicOffsets = Vec<Result<ReadableOffsets, String>>;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum ReadOutcome {
-    /// The batches end here.
-    Batches(Cursor),
+    /// The batches end at `next`. Compaction may have removed records below `compacted_end`.
+    Batches { next: Cursor, compacted_end: i64 },
     /// The records before this offset are deleted.
     Deleted(i64),
     /// The log has lost its records from this offset on, as after an unclean election, and reuses their offsets.
@@ -122,7 +124,7 @@ pub(crate) fn led_offsets(host: &dyn TableHost, topic: TopicId) -> LedOffsets {
         let led = host.led(topic, index)?;
         let offsets = led.offsets();
         let end = Cursor { offset: offsets.end, epoch: led.epoch_at(offsets.end - 1).unwrap_or(-1) };
-        Some((index, ReadableOffsets { start: offsets.start, end }))
+        Some((index, ReadableOffsets { start: offsets.start, end, compacted_end: led.compacted_end() }))
     };
     partitions.filter_map(of_partition).collect()
 }
@@ -206,11 +208,13 @@ pub(crate) async fn read_here(
     }
     let end = end.min(offsets.end);
     if from.offset >= end {
-        return Ok((ReadOutcome::Batches(from), Bytes::new()));
+        return Ok((ReadOutcome::Batches { next: from, compacted_end: 0 }, Bytes::new()));
     }
     let (bytes, offset) = led.read(from.offset..end, READ_BYTES.get()).await?;
     let next = Cursor { offset, epoch: led.epoch_at(offset - 1).unwrap_or(-1) };
-    Ok((ReadOutcome::Batches(if offset > from.offset { next } else { from }), bytes))
+    // A compaction may have ended during the read.
+    let compacted_end = host.led(topic, partition).unwrap_or(led).compacted_end();
+    Ok((ReadOutcome::Batches { next: if offset > from.offset { next } else { from }, compacted_end }, bytes))
 }
 
 pub(crate) async fn read(

@@ -1,7 +1,7 @@
 //! The committer's state, which each commit stores as table properties. Unlike a snapshot's summary, they survive
 //! snapshot expiry and other writers' commits.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use chronik_base::Timestamp;
 use chronik_meta::TableProgress;
@@ -50,6 +50,8 @@ table_properties! {
     /// The manifest of the latest dead letters. The dead-letter table lacks them while it has fewer rows.
     dead_letter_manifest: Option<String> = "chronik.dead-letter-manifest",
     skipped_offsets: u64 = "chronik.skipped-offsets",
+    /// The offsets up to which partitions were compacted before their first read. Those gaps do not count as skipped.
+    compacted_ends: BTreeMap<i32, i64> = "chronik.compacted-ends",
     skipped_ms: Timestamp = "chronik.skipped-ms",
     commit_ms: Timestamp = "chronik.commit-ms",
     columns: ColumnSources = "chronik.columns",

@@ -147,16 +147,34 @@ fn compare(history: &mut PartitionHistory, offsets: Range<i64>, bytes: &[u8]) ->
     history.compare(offsets, &batches)
 }
 
+/// Returns how many of these offsets have neither a record nor a marker in the batches.
+fn missing_offsets(offsets: Range<i64>, bytes: &[u8], max_decompressed_bytes: usize) -> u64 {
+    if offsets.is_empty() {
+        return 0;
+    }
+    let batches = Batches::new(bytes).map_while(Result::ok);
+    let present = batches.filter_map(|batch| {
+        let records = batch.records(max_decompressed_bytes).ok()?;
+        Some(records.iter().map_while(Result::ok).filter(|record| offsets.contains(&record.offset)).count()
+            as u64)
+    });
+    offsets.end.abs_diff(offsets.start).saturating_sub(present.sum())
+}
+
 impl Staging<'_> {
     /// Reads the partitions in turns. Each commit begins with another one, so that none starves in a backfill.
     async fn read_all(&mut self, offsets: &mut TopicOffsets) -> Result<()> {
-        let TableProperties { cursors, histories, .. } = &mut self.properties;
+        let TableProperties { cursors, histories, compacted_ends, .. } = &mut self.properties;
         histories.resize(histories.len().max(offsets.len()), PartitionHistory::default());
         // A partition that was added after the table's start begins at 0.
         let added = (!cursors.is_empty()).then_some(Cursor { offset: 0, epoch: -1 });
         cursors.resize(cursors.len().max(offsets.len()), added);
-        for (cursor, offsets) in cursors.iter_mut().zip(&*offsets) {
-            *cursor = cursor.or(offsets.as_ref().ok().map(|range| Cursor { offset: range.start, epoch: -1 }));
+        for ((partition, cursor), offsets) in (0..).zip(cursors.iter_mut()).zip(&*offsets) {
+            let (None, Ok(range)) = (*cursor, offsets) else { continue };
+            *cursor = Some(Cursor { offset: range.start, epoch: -1 });
+            if range.compacted_end > range.start {
+                compacted_ends.insert(partition, range.compacted_end);
+            }
         }
         for (history, cursor) in histories.iter_mut().zip(cursors) {
             history.trim(cursor.map_or(0, |cursor| cursor.offset));
@@ -187,8 +205,7 @@ impl Staging<'_> {
             Err(problem) => Ok(ReadProgress::Failed(problem)),
             Ok((ReadOutcome::Deleted(offset), _)) => {
                 tracing::warn!(topic = %topic.name, partition, from, to = offset, "records were deleted before their table had them");
-                self.properties.skipped_offsets += offset.abs_diff(from);
-                self.properties.skipped_ms = host.wall_ms();
+                self.count_skipped(offset.abs_diff(from));
                 // Without the first batch of an epoch, its other records cannot be recognised.
                 if let Some(history) = self.properties.histories.get_mut(partition as usize) {
                     history.compare(from..offset, &[]);
@@ -200,25 +217,44 @@ impl Staging<'_> {
                 *cursor = Cursor { offset, epoch: -1 };
                 Ok(ReadProgress::Continues)
             }
-            Ok((ReadOutcome::Batches(next), _)) if next.offset == from && from < end => {
+            Ok((ReadOutcome::Batches { next, .. }, _)) if next.offset == from && from < end => {
                 Ok(ReadProgress::Failed(format!("its leader has no record at offset {from} yet")))
             }
-            Ok((ReadOutcome::Batches(next), bytes)) => {
-                let history = self.properties.histories.get_mut(partition as usize);
-                let reread = history.filter(|history| history.has(from));
-                if let Some(offset) = reread.and_then(|history| compare(history, from..next.offset, &bytes)) {
-                    tracing::warn!(topic = %topic.name, partition, offset, "the log has lost records that its table keeps; adding those that reuse their offsets");
+            Ok((ReadOutcome::Batches { next, compacted_end }, bytes)) => {
+                let mut counted_from =
+                    self.properties.compacted_ends.get(&partition).map_or(from, |end| from.max(*end));
+                if let Some(history) = self.properties.histories.get_mut(partition as usize)
+                    && history.has(from)
+                {
+                    if let Some(offset) = compare(history, from..next.offset, &bytes) {
+                        tracing::warn!(topic = %topic.name, partition, offset, "the log has lost records that its table keeps; adding those that reuse their offsets");
+                    }
+                    counted_from = counted_from.max(history.end());
                 }
-                match self.add_batches(partition, &bytes, cursor).await? {
+                let progress = match self.add_batches(partition, &bytes, cursor).await? {
                     ReadProgress::Continues if next.offset >= cursor.offset => {
                         // The leader knows only the epochs of local records.
                         *cursor = Cursor { epoch: next.epoch.max(cursor.epoch), ..next };
-                        Ok(if next.offset < end { ReadProgress::Continues } else { ReadProgress::Ended })
+                        if next.offset < end { ReadProgress::Continues } else { ReadProgress::Ended }
                     }
-                    ReadProgress::Continues => Ok(ReadProgress::Ended),
-                    stopped => Ok(stopped),
-                }
+                    ReadProgress::Continues => ReadProgress::Ended,
+                    stopped => stopped,
+                };
+                let compacted = counted_from..compacted_end.min(cursor.offset);
+                self.count_skipped(missing_offsets(
+                    compacted,
+                    &bytes,
+                    self.catalog.options.max_decompressed_bytes,
+                ));
+                Ok(progress)
             }
+        }
+    }
+
+    fn count_skipped(&mut self, offsets: u64) {
+        if offsets > 0 {
+            self.properties.skipped_offsets += offsets;
+            self.properties.skipped_ms = self.catalog.host.wall_ms();
         }
     }
 

@@ -29,7 +29,8 @@ const SHUTDOWN: Duration = Duration::from_secs(120);
 #[derive(Clone, Copy, PartialEq)]
 enum RecordLoss {
     None,
-    Trims,
+    /// Trims, and compaction beyond the hold.
+    Deletions,
     UncleanElections,
     /// The metadata and the logs go back to a backup.
     Restore,
@@ -43,6 +44,8 @@ struct History {
     loss: RecordLoss,
     /// Each partition loses records once.
     has_lost: [bool; PARTITIONS],
+    /// The records that were deleted after the table's start. It must have or count each.
+    deleted: Vec<usize>,
     /// Each returns the number of records before it, if it succeeds.
     syncs: JoinSet<Option<usize>>,
     checker: Checker,
@@ -56,9 +59,10 @@ pub async fn simulate(seed: u64) -> String {
         network: Network::default(),
         nodes: BTreeMap::new(),
         is_external: seed % 2 == 1,
-        loss: [RecordLoss::None, RecordLoss::Trims, RecordLoss::Restore, RecordLoss::UncleanElections]
+        loss: [RecordLoss::None, RecordLoss::Deletions, RecordLoss::Restore, RecordLoss::UncleanElections]
             [(seed / 2 % 4) as usize],
         has_lost: [false; PARTITIONS],
+        deleted: Vec::new(),
         syncs: JoinSet::new(),
         checker: Checker::default(),
         generation_min: 0,
@@ -149,7 +153,7 @@ impl History {
                 world.logs[partition].start = allowed.max(world.logs[partition].start);
             }
             30..34
-                if matches!(self.loss, RecordLoss::Trims | RecordLoss::UncleanElections)
+                if matches!(self.loss, RecordLoss::Deletions | RecordLoss::UncleanElections)
                     && world.records.len() > 40
                     && !self.has_lost[partition] =>
             {
@@ -160,17 +164,30 @@ impl History {
         }
     }
 
-    fn lose_records(&self, world: &mut World, partition: usize, leader: NodeId) {
-        let lost = if self.loss == RecordLoss::Trims {
-            world.logs[partition].start = world.logs[partition].end();
-            0..world.logs[partition].end()
-        } else {
+    fn lose_records(&mut self, world: &mut World, partition: usize, leader: NodeId) {
+        let next = world.image.table(TOPIC).and_then(|table| table.progress.next_offsets.get(partition));
+        let is_counted = self.loss == RecordLoss::Deletions && next.is_some_and(|next| *next >= 0);
+        if self.loss == RecordLoss::UncleanElections {
             world.elect(partition, leader);
-            world.logs[partition].lose_tail();
-            world.logs[partition].end()..i64::MAX
+        }
+        let log = &mut world.logs[partition];
+        let lost = match self.loss {
+            RecordLoss::Deletions if chance(60) => log.compact(),
+            RecordLoss::Deletions => {
+                log.start = log.end();
+                Vec::from_iter(Some(0..log.end()))
+            }
+            _ => {
+                log.lose_tail();
+                Vec::from_iter(Some(log.end()..i64::MAX))
+            }
         };
-        let records = world.records.iter_mut().filter(|record| record.partition == partition);
-        records.for_each(|record| record.is_excused |= lost.contains(&record.offset));
+        for (index, record) in world.records.iter_mut().enumerate() {
+            if record.partition == partition && lost.iter().any(|lost| lost.contains(&record.offset)) {
+                record.is_excused = true;
+                self.deleted.extend(is_counted.then_some(index));
+            }
+        }
     }
 
     async fn step(&mut self, has_faults: bool) {
@@ -208,7 +225,15 @@ impl History {
             progress.rows + progress.dead_letters == content.records.len() as u64,
             "the metadata has other counts"
         );
-        ensure!(self.loss == RecordLoss::Trims || progress.skipped_offsets == 0, "offsets count as skipped");
+        ensure!(
+            self.loss == RecordLoss::Deletions || progress.skipped_offsets == 0,
+            "offsets count as skipped"
+        );
+        let lacking = self.deleted.iter().filter(|index| !content.records.contains(index)).count() as u64;
+        ensure!(
+            lacking <= progress.skipped_offsets,
+            "the table lacks {lacking} deleted records, and counts fewer"
+        );
     }
 
     fn check_maintained(&mut self) -> String {

@@ -35,7 +35,7 @@ pub struct ProducedRecord {
 struct LogBatch {
     offsets: Range<i64>,
     epoch: i32,
-    /// Empty if it was aborted.
+    /// Empty if it was aborted or compacted.
     bytes: Bytes,
 }
 
@@ -43,6 +43,7 @@ struct LogBatch {
 pub struct PartitionLog {
     pub start: i64,
     pub epoch: i32,
+    pub compacted_end: i64,
     batches: Vec<LogBatch>,
 }
 
@@ -93,6 +94,17 @@ impl PartitionLog {
         for _ in 0..within(1..5) {
             self.batches.pop_if(|batch| batch.offsets.start >= self.start);
         }
+    }
+
+    /// Removes the records of some batches, and returns their offsets.
+    pub fn compact(&mut self) -> Vec<Range<i64>> {
+        self.compacted_end = self.end();
+        let removed = self.batches.iter_mut().filter(|_| chance(60));
+        let clear = |batch: &mut LogBatch| {
+            batch.bytes.clear();
+            batch.offsets.clone()
+        };
+        removed.map(clear).collect()
     }
 
     pub fn read(&self, offsets: Range<i64>, max_bytes: usize) -> (Bytes, i64) {

@@ -66,6 +66,10 @@ impl LedPartition for SimulatedPartition {
         self.0.end()
     }
 
+    fn compacted_end(&self) -> i64 {
+        self.0.compacted_end
+    }
+
     fn read(&self, offsets: Range<i64>, max_bytes: usize) -> BoxFuture<Result<(Bytes, i64), String>> {
         let read = self.0.read(offsets.clone(), max_bytes);
         request(&self.1, self.2, format!("read {offsets:?}"), move |_| read)

@@ -156,6 +156,21 @@ mod with_the_feature {
     }
 
     #[test]
+    fn what_compaction_removes_first_is_reported_unless_the_table_started_later() {
+        let TableFleet { fleet, bucket: _bucket } = TableFleet::start(1, &["--log-cleaner-backoff-ms=100"]);
+        fleet.ok("topic create orders --partitions 1 --config cleanup.policy=compact --config max.compaction.lag.ms=1");
+        let replace_twice = || {
+            fleet.produce("orders --key k", "a\nb\nc\n");
+            wait_until("the topic is compacted", || fleet.ok("consume orders") == "c\n");
+            fleet.ok("topic alter orders --set table.enable=true");
+            let synced = table(&fleet, "sync");
+            fleet.ok("topic alter orders --set table.enable=false");
+            ["rows", "skipped_offsets"].map(|name| synced[name].as_u64().unwrap())
+        };
+        assert_eq!([replace_twice(), replace_twice()], [[1, 0], [2, 2]]);
+    }
+
+    #[test]
     fn what_a_failing_table_misses_in_a_new_partition_is_reported_at_once() {
         let TableFleet { fleet, bucket } = TableFleet::start(1, &[]);
         fleet.ok("topic create orders --partitions 1 --config table.enable=true");

@@ -39,6 +39,7 @@ struct BrokerPartition {
     index: i32,
     offsets: Range<i64>,
     high_watermark: i64,
+    compacted_end: i64,
 }
 
 impl BrokerHost {
@@ -62,6 +63,10 @@ impl LedPartition for BrokerPartition {
 
     fn high_watermark(&self) -> i64 {
         self.high_watermark
+    }
+
+    fn compacted_end(&self) -> i64 {
+        self.compacted_end
     }
 
     fn read(&self, offsets: Range<i64>, max_bytes: usize) -> BoxFuture<Result<(Bytes, i64), String>> {
@@ -125,8 +130,14 @@ impl TableHost for BrokerHost {
         // First, so that it exceeds the last stable offset only with an open transaction.
         let high_watermark = reader.high_watermark(&topic, index)?;
         let bounds = reader.bounds(&topic, index).filter(|_| reader.leads(&topic, index))?;
-        let offsets = bounds.log_start..bounds.high_watermark;
-        Some(Box::new(BrokerPartition { broker: self.broker.clone(), topic, index, offsets, high_watermark }))
+        Some(Box::new(BrokerPartition {
+            broker: self.broker.clone(),
+            topic,
+            index,
+            offsets: bounds.log_start..bounds.high_watermark,
+            high_watermark,
+            compacted_end: bounds.cleaned.0,
+        }))
     }
 
     fn make_readable(&self, topic: TopicId) -> BoxFuture<bool> {

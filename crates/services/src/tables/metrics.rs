@@ -24,7 +24,7 @@ static DEAD_LETTERS: Family =
     Family::counter("chronik_table_dead_letters", "Records that did not fit the table", &["topic"]);
 static SKIPPED: Family = Family::counter(
     "chronik_table_skipped_offsets",
-    "Offsets that the topic deleted before the table had them",
+    "Offsets that the topic deleted or compacted before the table had them",
     &["topic"],
 );
 
