@@ -22,6 +22,7 @@ const NAME_BYTES_MAX: usize = 255;
 const DOC_BYTES_MAX: usize = 1_000;
 /// That of the system columns.
 const RESERVED_PREFIX: &str = "_kafka_";
+const NEW_FIELD: &str = "add a field with another name instead, and in Protobuf another number";
 
 /// The schema fields that each column holds, by field id. A column without an entry is a system column, or another
 /// writer's.
@@ -36,6 +37,9 @@ pub(crate) struct ColumnSource {
     tags: Vec<String>,
     /// The id of that schema. Records of an earlier one do not rename the column back.
     schema: i32,
+    /// The lowest id of its schemas.
+    #[serde(default)]
+    first_schema: i32,
     /// See [`Column::is_overflow`]. Such a column is distinct from a field of the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_overflow: bool,
@@ -208,6 +212,7 @@ impl Evolution<'_> {
     }
 
     /// Finds the column of each field: by its Protobuf number, else by its name, its aliases or a former name.
+    /// If only later schemas have reused a former name, the renamed column comes first.
     fn find(&self, stored: &[NestedFieldRef], columns: &[Column]) -> Vec<Option<usize>> {
         let (mut tags, mut names, mut former) = (HashMap::new(), HashMap::new(), HashMap::new());
         for (at, field) in stored.iter().enumerate() {
@@ -220,12 +225,13 @@ impl Evolution<'_> {
         }
         let of = |index: &HashMap<&String, Vec<usize>>, name| index.get(name).cloned().unwrap_or_default();
         let (mut positions, mut claimed) = (vec![None; columns.len()], HashSet::new());
-        for pass in 0..4 {
+        let source = |at: usize| self.table.sources.get(&stored.get(at)?.id);
+        for pass in 0..5 {
             for (column, position) in columns.iter().zip(&mut positions).filter(|(_, found)| found.is_none())
             {
                 let candidates = match pass {
                     0 => column.tag.iter().flat_map(|tag| of(&tags, tag)).collect(),
-                    1 => of(&names, &column.name),
+                    1 | 4 => of(&names, &column.name),
                     2 => column.aliases.iter().flat_map(|alias| of(&names, alias)).collect(),
                     _ => column
                         .aliases
@@ -234,11 +240,13 @@ impl Evolution<'_> {
                         .flat_map(|name| of(&former, name))
                         .collect(),
                 };
-                let source = |at: usize| self.table.sources.get(&stored.get(at)?.id);
-                let is_alike = |at: &usize| {
-                    source(*at)
-                        .is_some_and(|one| one.is_alike(column) && !(pass == 3 && one.is_sibling(column)))
+                let is_excluded = |one: &ColumnSource| match pass {
+                    1 => one.first_schema > self.schema_id && former.contains_key(&column.name),
+                    3 => one.is_sibling(column),
+                    _ => false,
                 };
+                let is_alike =
+                    |at: &usize| source(*at).is_some_and(|one| one.is_alike(column) && !is_excluded(one));
                 *position = candidates.into_iter().filter(is_alike).find(|at| claimed.insert(*at));
             }
         }
@@ -292,9 +300,7 @@ impl Evolution<'_> {
                 other => primitive(other).map_or("struct".to_owned(), |kind| kind.to_string()),
             };
             let stored = stored.map(name).unwrap_or_default();
-            format!(
-                "field {path} has the type {own}, but its column has {stored}: give the field another name"
-            )
+            format!("field {path} has the type {own}, but its column has {stored}: {NEW_FIELD}")
         };
         Ok(match (kind, stored) {
             (ColumnType::Struct(columns), None | Some(Type::Struct(_))) => {
@@ -351,9 +357,7 @@ impl Evolution<'_> {
         let field = match old {
             // Iceberg does not evolve keys, and a misfit must change nothing.
             Some(old) if name == "key" && kind != *old.field_type => {
-                return Err(format!(
-                    "the keys of map {path} have changed their type: give the field another name"
-                ));
+                return Err(format!("the keys of map {path} have changed their type: {NEW_FIELD}"));
             }
             Some(old) => NestedField { field_type: Box::new(kind), ..old.clone() },
             None => NestedField::new(id, name, kind, name == "key"),
@@ -388,6 +392,7 @@ impl ColumnSource {
     }
 
     fn note(&mut self, column: &Column, schema_id: i32, is_named_here: bool) {
+        self.first_schema = if self.names.is_empty() { schema_id } else { self.first_schema.min(schema_id) };
         if is_named_here {
             self.names.retain(|name| *name != column.name);
             self.names.insert(0, column.name.clone());

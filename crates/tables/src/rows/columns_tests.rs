@@ -54,6 +54,19 @@ fn an_alias_renames_in_either_order_of_the_records() {
 }
 
 #[test]
+fn an_old_schema_keeps_its_renamed_column_when_a_later_one_reuses_the_name() {
+    let (a, b) = (r#"{"name":"a","type":"int"}"#, r#"{"name":"b","aliases":["a"],"type":"int"}"#);
+    let schemas = [avro(a), avro(b), avro(&format!("{b},{a}")), avro(&format!("{b},{a}"))];
+    for order in [[1, 2, 3, 1, 4], [4, 1, 3, 2, 1], [2, 4, 1, 3, 1]] {
+        let mut table = table();
+        for id in order {
+            let mapping = table.evolve(id, &schemas[id as usize - 1], &[]);
+            assert_eq!(positions(&mapping), [Some(0), Some(1)][..mapping.fields.len()], "{id} of {order:?}");
+        }
+    }
+}
+
+#[test]
 fn a_protobuf_number_keeps_its_column_when_its_name_moves_to_another() {
     let (mut table, first) = (table(), protobuf("int32 a = 1;"));
     table.evolve(1, &first, &[]);
@@ -67,7 +80,7 @@ fn a_field_of_another_type_is_a_misfit_and_changes_nothing() {
     let mut table = table();
     table.evolve(1, &avro(r#"{"name":"n","type":"long"}"#), &[]);
     let before = table.clone();
-    let reason = "field n has the type string, but its column has long: give the field another name";
+    let reason = "field n has the type string, but its column has long: add a field with another name instead, and in Protobuf another number";
     let mapping = table.evolve(2, &avro(r#"{"name":"n","type":"string"}"#), &[]);
     assert_eq!(mapping.fields, [(None, Mapping::Misfit(reason.into()))]);
     assert_eq!(table, before);
