@@ -150,3 +150,9 @@ def test_a_table_needs_read_on_its_topic(stack, tmp_path, directory):
     chronik("produce", "readable", "--value-schema-subject=hidden-value", input='{"secret_field":1}\n')
     assert "2 rows" in chronik("table", "sync", "readable")
     assert "secret_field" not in request(cluster, "GET", f"namespaces/{RECORDS}/tables/readable", auth=alice).text
+    chronik("produce", "readable", "--value-schema-subject=hidden-value", input='{"secret_field":2}\n')
+    schema.write_text('"int"')
+    chronik("schema", "register", "readable-value", str(schema))
+    chronik("table", "sync", "readable")
+    [letter] = PyIceberg(cluster.address, directory, alice).rows("readable", DEAD_LETTERS)
+    assert letter["_kafka_error"].endswith("with ACLs enforced, register it under the subject TOPIC-value")

@@ -180,9 +180,11 @@ impl<'a> RecordConverter<'a> {
             Box::pin(self.look_up(name)).await?;
         }
         let Some(Some(schema)) = self.schemas.get_mut(&name) else {
-            return Ok(Err(format!(
-                "{name} is not registered for the topic; see schema.validation.subject.name.strategy"
-            )));
+            let remedy = match self.host.enforces_acls() {
+                true => "with ACLs enforced, register it under the subject TOPIC-value",
+                false => "see schema.validation.subject.name.strategy",
+            };
+            return Ok(Err(format!("{name} is not registered for the topic; {remedy}")));
         };
         let (id, mismatch) = (schema.id, |error: &dyn ToString| format!("{name}: {}", error.to_string()));
         let (layout, value) = match RowDecoder::split(&schema.parsed, &written.bytes) {
