@@ -123,7 +123,7 @@ impl Committer<'_> {
             }
             (Step::Rewind, _) => {
                 let mut change = TableChange::empty(table, TablePart::Records);
-                change.properties.rewind(&table.entry.progress);
+                change.properties.rewind(&table.entry.progress, &self.epochs_after_restore());
                 change.commit(catalog, topic, table, TablePart::Records).await?;
             }
             (Step::Publish, _) => catalog.publish(topic, table).await?,
@@ -139,6 +139,18 @@ impl Committer<'_> {
             (Step::Commit | Step::Stage | Step::Finish | Step::GiveUp, _) => return Ok(false),
         }
         Ok(true)
+    }
+
+    /// Returns a leader epoch of each partition that is later than a backup's. A mirror has its source's epochs instead.
+    fn epochs_after_restore(&self) -> Vec<i32> {
+        let (image, id) = (self.catalog.host.image(), self.topic.topic.id);
+        let is_mirror = image.linked_topic(&id).is_some_and(|linked| !linked.state.is_promoted());
+        let topic = image.topic_by_id(&id).filter(|_| !is_mirror);
+        // A leader that has responded has registered again, which has raised its epoch.
+        let partitions = topic.into_iter().flat_map(|topic| topic.partitions.iter()).zip(&self.offsets);
+        partitions
+            .map(|((_, partition), offsets)| partition.leader_epoch.saturating_add(offsets.is_err().into()))
+            .collect()
     }
 
     fn view(&self, table: &LoadedTable) -> TableView {

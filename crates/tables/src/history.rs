@@ -1,7 +1,8 @@
 //! Recognises the records of a partition that a table already has, when the committer reads them again.
 //!
 //! Offsets and leader epochs do not identify a record: a cluster that is restored from a backup reuses both. But one
-//! leader writes each epoch, so two logs agree within an epoch if they agree on its first batch.
+//! leader writes each epoch, so two logs agree within an epoch if they agree on its first batch, unless a producer has
+//! repeated that batch exactly.
 
 use std::ops::Range;
 
@@ -71,6 +72,13 @@ impl PartitionHistory {
         }
     }
 
+    /// Cuts it off at a leader epoch that has begun after a restore. Its records are new, even if they look the same.
+    pub(crate) fn cut_at(&mut self, epoch: i32) {
+        if let Some(at) = self.epochs.iter().position(|first| first.1 >= epoch) {
+            self.end = self.epochs.drain(at..).next().map_or(self.end, |first| first.0);
+        }
+    }
+
     /// Forgets all but the latest epochs before a published offset.
     pub(crate) fn trim(&mut self, published: i64) {
         let before = self.epochs.partition_point(|first| first.0 < published);
@@ -116,6 +124,15 @@ mod tests {
             let (mut history, log) = (history(60), [batches(10..30), vec![reused]].concat());
             assert_eq!(history.compare(10..60, &log), Some(differs_at), "{case}");
             assert!(history.has(differs_at - 1) && !history.has(differs_at), "{case}");
+        }
+    }
+
+    #[test]
+    fn an_epoch_after_a_restore_is_new_even_with_the_same_first_batch() {
+        for (epoch, end) in [(2, 40), (3, 60)] {
+            let mut history = history(60);
+            history.cut_at(epoch);
+            assert_eq!((history.compare(10..80, &batches(10..80)), history.end()), (None, end));
         }
     }
 

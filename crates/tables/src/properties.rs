@@ -94,10 +94,14 @@ impl TableProperties {
         (is_forgotten && cursors != self.cursors).then_some(cursors)
     }
 
-    /// Returns to the published cursors. The histories keep the next reads from repeating rows.
-    pub(crate) fn rewind(&mut self, published: &TableProgress) {
+    /// Returns to the published cursors. The histories keep the next reads from repeating rows. `new_epochs` has
+    /// a leader epoch of each partition that the backup cannot have had.
+    pub(crate) fn rewind(&mut self, published: &TableProgress, new_epochs: &[i32]) {
         if let Some(cursors) = self.rewound_cursors(published) {
             self.cursors = cursors;
+        }
+        for (history, epoch) in self.histories.iter_mut().zip(new_epochs) {
+            history.cut_at(*epoch);
         }
         for (history, cursor) in self.histories.iter_mut().zip(&self.cursors) {
             cursor.iter().for_each(|cursor| history.rewind(*cursor));

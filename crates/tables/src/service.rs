@@ -1,6 +1,6 @@
 //! Starts a committer for each table that this node is responsible for, and schedules its rounds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -107,16 +107,24 @@ impl Tables {
         Box::pin(async move {
             let (mut before, mut tasks) = (Arc::<Image>::default(), JoinSet::new());
             let mut running: BTreeMap<TopicId, AbortHandle> = BTreeMap::new();
+            // The tables that this process has been the committer of, whether paused or not.
+            let mut seen = BTreeSet::new();
             loop {
                 let image = self.host().image();
                 for change in Image::changed_partitions(&before, &image) {
+                    if change.after.is_none() {
+                        seen.remove(&change.id);
+                    }
                     let node = Some(self.host().node_id());
-                    if !change
-                        .after
-                        .is_some_and(|topic| topic.is_table_enabled() && committer_of(&topic) == node)
-                    {
+                    let own =
+                        change.after.filter(|topic| image.has_table(topic) && committer_of(topic) == node);
+                    let is_unseen = own.is_some() && seen.insert(change.id);
+                    if !own.is_some_and(|topic| topic.is_table_enabled()) {
                         self.committed.lock().remove(&change.id);
                         running.remove(&change.id).iter().for_each(AbortHandle::abort);
+                        if is_unseen {
+                            tasks.spawn(self.clone().update_paused(change.id));
+                        }
                         continue;
                     }
                     let table =
@@ -162,6 +170,26 @@ impl Tables {
             table.wake.notify_one();
         }
         outcome.await.map_err(|_| moved())?
+    }
+
+    /// Gives a paused table its latest state in the bucket. After a restore, the files of its earlier one may be gone.
+    async fn update_paused(self: Arc<Self>, id: TopicId) {
+        let mut backoff = BACKOFF;
+        loop {
+            let turn = self.rounds.acquire().await;
+            let image = self.host().image();
+            let Some(topic) = image.topic_by_id(&id).filter(|topic| !topic.is_table_enabled()) else {
+                return;
+            };
+            match self.catalog.adopt_later_state(&TableTopic::new(topic)).await {
+                Ok(()) => return,
+                Err(error) => {
+                    tracing::debug!(topic = %topic.name, %error, "failed to look for a paused table's later state")
+                }
+            }
+            drop((turn, image));
+            tokio::time::sleep(backoff.on_failure()).await;
+        }
     }
 
     async fn commit(self: Arc<Self>, id: TopicId, table: Arc<CommittedTable>) {

@@ -109,8 +109,7 @@ impl History {
         self.syncs = JoinSet::new();
         self.nodes.clear();
         sleep(SHUTDOWN).await;
-        // The built-in catalog cannot distinguish the only later commit from one that has failed.
-        self.generation_min = self.checker.check(&self.world.lock()).sizes[0][0] - 1;
+        self.generation_min = self.checker.check(&self.world.lock()).sizes[0][0];
         backup.restore(&mut self.world.lock());
         NODES.into_iter().for_each(|node| self.restart(node));
     }

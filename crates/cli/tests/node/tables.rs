@@ -261,9 +261,30 @@ mod with_the_feature {
         assert_eq!(table(&started.fleet, "sync")["rows"], 5);
     }
 
+    fn back_up(started: &mut TableFleet) -> TempDir {
+        let backup = tempfile::tempdir().unwrap();
+        started.fleet.stop(1);
+        crate::stored_formats::copy(&started.fleet.data_dir(1), backup.path());
+        started.start_node(1, &[]);
+        backup
+    }
+
+    fn restore(started: &mut TableFleet, backup: &TempDir) {
+        started.fleet.stop(1);
+        std::fs::remove_dir_all(started.fleet.data_dir(1)).unwrap();
+        crate::stored_formats::copy(backup.path(), &started.fleet.data_dir(1));
+        started.start_node(1, &[]);
+    }
+
+    /// A restored node waits before it writes to the bucket.
+    fn synced_after_a_restore(fleet: &Fleet) -> Value {
+        wait_until("the table is written", || fleet.attempt("table sync orders").status.success());
+        table(fleet, "status")
+    }
+
     #[test]
     fn a_data_directory_from_a_backup_continues_the_later_table() {
-        let (mut started, backup) = (TableFleet::start(1, &[]), tempfile::tempdir().unwrap());
+        let mut started = TableFleet::start(1, &[]);
         let configs = "--config table.snapshot.retention.ms=0 --config table.orphan.grace.ms=1000";
         started.fleet.ok(&format!("topic create orders --config table.enable=true {configs}"));
         started.fleet.produce("orders", &lines(5));
@@ -273,20 +294,76 @@ mod with_the_feature {
         started.start_node(1, &[]);
         started.fleet.ok("table sync orders");
         started.fleet.produce("orders", &lines(4));
-        started.fleet.stop(1);
-        crate::stored_formats::copy(&started.fleet.data_dir(1), backup.path());
-        started.start_node(1, &[]);
+        let backup = back_up(&mut started);
         for _ in 0..3 {
             started.fleet.produce("orders", &lines(10));
             started.fleet.ok("table sync orders");
         }
-        started.fleet.stop(1);
-        std::fs::remove_dir_all(started.fleet.data_dir(1)).unwrap();
-        crate::stored_formats::copy(backup.path(), &started.fleet.data_dir(1));
-        started.start_node(1, &[]);
+        restore(&mut started, &backup);
         started.fleet.produce("orders", &lines(2));
-        wait_until("the table is written", || started.fleet.attempt("table sync orders").status.success());
-        assert_eq!(table(&started.fleet, "status")["rows"], 5 + 4 + 30 + 2);
+        assert_eq!(synced_after_a_restore(&started.fleet)["rows"], 5 + 4 + 30 + 2);
+    }
+
+    /// Returns a node with a table of five rows.
+    fn with_a_table() -> TableFleet {
+        let started = TableFleet::start(1, &[]);
+        started.fleet.ok("topic create orders --partitions 1 --config table.enable=true");
+        started.fleet.produce("orders", &lines(5));
+        assert_eq!(table(&started.fleet, "sync")["rows"], 5);
+        started
+    }
+
+    #[test]
+    fn a_restore_keeps_the_only_later_commit() {
+        let mut started = with_a_table();
+        let backup = back_up(&mut started);
+        started.fleet.produce("orders", &lines(10));
+        started.fleet.ok("table sync orders");
+        restore(&mut started, &backup);
+        started.fleet.produce("orders", "new\n");
+        assert_eq!(synced_after_a_restore(&started.fleet)["rows"], 5 + 10 + 1);
+    }
+
+    #[test]
+    fn a_restore_keeps_the_first_dead_letter() {
+        let mut started = with_a_table();
+        started.fleet.ok("topic alter orders --set message.timestamp.after.max.ms=9223372036854775807");
+        let backup = back_up(&mut started);
+        // The first is after the year 9999.
+        for time in ["300000000000000", "now"] {
+            started.fleet.produce(&format!("orders --timestamp {time}"), "later\n");
+            started.fleet.ok("table sync orders");
+        }
+        restore(&mut started, &backup);
+        let synced = synced_after_a_restore(&started.fleet);
+        assert_eq!((&synced["rows"], &synced["dead_letters"]), (&6.into(), &1.into()));
+    }
+
+    #[test]
+    fn records_after_a_restore_are_new_even_if_their_first_batch_is_the_same() {
+        let mut started = with_a_table();
+        let backup = back_up(&mut started);
+        let replay = |fleet: &Fleet, next: &str| {
+            fleet.produce("orders --timestamp 1700000000000", "first\n");
+            synced_after_a_restore(fleet);
+            fleet.produce("orders", next);
+            table(fleet, "sync")["rows"].clone()
+        };
+        assert_eq!(replay(&started.fleet, "old\n"), 7);
+        restore(&mut started, &backup);
+        assert_eq!(replay(&started.fleet, "new\n"), 9);
+    }
+
+    #[test]
+    fn a_table_that_is_paused_in_a_backup_has_its_later_state() {
+        let mut started = with_a_table();
+        started.fleet.ok("topic alter orders --set table.enable=false");
+        let backup = back_up(&mut started);
+        started.fleet.ok("topic alter orders --set table.enable=true");
+        started.fleet.produce("orders", &lines(1));
+        let later = table(&started.fleet, "sync")["metadata_location"].clone();
+        restore(&mut started, &backup);
+        wait_until("the catalog has it", || table(&started.fleet, "status")["metadata_location"] == later);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use iceberg::spec::{
 };
 
 use super::external::{CatalogTransport, ExternalCatalog};
-use super::later::later_state;
+use super::later::{COMMITTED, CREATED, later_state};
 use super::loaded::{IcebergTable, LoadedTable};
 use crate::bucket::{Folder, TableFiles, TablePart};
 use crate::error::{Result, TableError, unusable};
@@ -87,7 +87,7 @@ impl Catalog {
         };
         if let Some(later) = later_state(&TableFiles::new(&self.host, &self.options, entry), entry).await? {
             self.replace_entry(topic, later).await?;
-            tracing::warn!(topic = %entry.name, "the bucket has a later state of a table than the metadata; continuing with that");
+            tracing::info!(topic = %entry.name, "the bucket has a later state of a table than the metadata; continuing with that");
         }
         Ok(())
     }
@@ -178,8 +178,9 @@ impl Catalog {
     }
 
     async fn create_built_in(&self, topic: &TableTopic, entry: &Table, files: &TableFiles) -> Result<()> {
-        let store =
-            async |part| store_metadata(files, part, 0, &new_metadata(topic, entry, files, part)?).await;
+        let store = async |part| {
+            store_metadata(files, part, (0, CREATED), &new_metadata(topic, entry, files, part)?).await
+        };
         let table = Table {
             records_metadata: Some(store(TablePart::Records).await?),
             dead_letters_metadata: Some(store(TablePart::DeadLetters).await?),
@@ -197,22 +198,23 @@ impl Catalog {
         change: TableMetadataBuildResult,
         progress: TableProgress,
     ) -> Result<()> {
-        let (before, entry) = (table.part(part), &*table.entry);
+        let (before, mut entry) = (table.part(part), Table::clone(&table.entry));
+        // So that only a restore can leave the table with leader epochs that the metadata lacks.
+        if part == TablePart::Records && progress.epochs != entry.progress.epochs {
+            entry.progress.epochs.clone_from(&progress.epochs);
+            self.replace_entry(topic, entry.clone()).await?;
+            entry.version += 1;
+        }
         if let Some(external) = &self.external {
-            // So that only a restore can leave the table with leader epochs that the metadata lacks.
-            if progress.epochs != entry.progress.epochs {
-                let progress = TableProgress { epochs: progress.epochs, ..entry.progress.clone() };
-                self.replace_entry(topic, Table { progress, ..entry.clone() }).await?;
-            }
             return external
                 .commit(part.namespace(&self.options), &entry.name, &before.metadata, change.changes)
                 .await;
         }
-        let location =
-            Some(store_metadata(&table.files, part, before.properties.generation, &change.metadata).await?);
+        let name = (before.properties.generation, COMMITTED);
+        let location = Some(store_metadata(&table.files, part, name, &change.metadata).await?);
         let next = match part {
-            TablePart::Records => Table { records_metadata: location, progress, ..entry.clone() },
-            TablePart::DeadLetters => Table { dead_letters_metadata: location, ..entry.clone() },
+            TablePart::Records => Table { records_metadata: location, progress, ..entry },
+            TablePart::DeadLetters => Table { dead_letters_metadata: location, ..entry },
         };
         self.replace_entry(topic, next).await
     }
@@ -233,10 +235,10 @@ impl Catalog {
 async fn store_metadata(
     files: &TableFiles,
     part: TablePart,
-    generation: u64,
+    (generation, ending): (u64, &str),
     metadata: &TableMetadata,
 ) -> Result<String> {
-    let url = files.new_url(Folder::Metadata(part), generation, ".metadata.json");
+    let url = files.new_url(Folder::Metadata(part), generation, ending);
     files.put(&url, serde_json::to_vec(metadata)?.into()).await?;
     Ok(url)
 }
