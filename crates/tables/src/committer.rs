@@ -146,10 +146,11 @@ impl Committer<'_> {
         let (image, id) = (self.catalog.host.image(), self.topic.topic.id);
         let is_mirror = image.linked_topic(&id).is_some_and(|linked| !linked.state.is_promoted());
         let topic = image.topic_by_id(&id).filter(|_| !is_mirror);
-        // A leader that has responded has registered again, which has raised its epoch.
+        // A leader that has responded has registered again, which has raised its epoch. Any other may return with
+        // later epochs than the metadata has, if its node was copied last.
         let partitions = topic.into_iter().flat_map(|topic| topic.partitions.iter()).zip(&self.offsets);
         partitions
-            .map(|((_, partition), offsets)| partition.leader_epoch.saturating_add(offsets.is_err().into()))
+            .map(|((_, partition), offsets)| if offsets.is_ok() { partition.leader_epoch } else { i32::MAX })
             .collect()
     }
 

@@ -107,22 +107,21 @@ impl Tables {
         Box::pin(async move {
             let (mut before, mut tasks) = (Arc::<Image>::default(), JoinSet::new());
             let mut running: BTreeMap<TopicId, AbortHandle> = BTreeMap::new();
-            // The tables that this process has been the committer of, whether paused or not.
-            let mut seen = BTreeSet::new();
+            // The paused tables that this process has updated.
+            let mut updated = BTreeSet::new();
             loop {
                 let image = self.host().image();
                 for change in Image::changed_partitions(&before, &image) {
                     if change.after.is_none() {
-                        seen.remove(&change.id);
+                        updated.remove(&change.id);
                     }
                     let node = Some(self.host().node_id());
                     let own =
                         change.after.filter(|topic| image.has_table(topic) && committer_of(topic) == node);
-                    let is_unseen = own.is_some() && seen.insert(change.id);
-                    if !own.is_some_and(|topic| topic.is_table_enabled()) {
+                    if !own.as_ref().is_some_and(|topic| topic.is_table_enabled()) {
                         self.committed.lock().remove(&change.id);
                         running.remove(&change.id).iter().for_each(AbortHandle::abort);
-                        if is_unseen {
+                        if own.is_some() && updated.insert(change.id) {
                             tasks.spawn(self.clone().update_paused(change.id));
                         }
                         continue;

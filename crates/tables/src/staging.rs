@@ -77,7 +77,9 @@ pub(crate) async fn stage(
     let Converted { rows, dead_letters: rejected, schema, sources } = converter.finish().await?;
     let count = |files: &[DataFile]| files.iter().map(DataFile::record_count).sum::<u64>();
     properties.rows += count(&rows);
-    properties.dead_letters += count(&rejected);
+    // After a restore, the table may continue from a failed commit that had fewer than were delivered.
+    properties.dead_letters =
+        properties.dead_letters.max(table.dead_letters.properties.rows) + count(&rejected);
     (properties.columns, properties.commit_ms, layout.schema) = (sources, catalog.host.wall_ms(), schema);
     let snapshot_id = files.new_snapshot_id();
     let store = async |folder, metadata: &TableMetadata, spec: &PartitionSpec, added: Vec<DataFile>| {
@@ -204,11 +206,15 @@ impl Staging<'_> {
         match partitions::read(host, topic, partition, *cursor, end).await {
             Err(problem) => Ok(ReadProgress::Failed(problem)),
             Ok((ReadOutcome::Deleted(offset), _)) => {
-                tracing::warn!(topic = %topic.name, partition, from, to = offset, "records were deleted before their table had them");
-                self.count_skipped(offset.abs_diff(from));
-                // Without the first batch of an epoch, its other records cannot be recognised.
+                let mut from = from;
                 if let Some(history) = self.properties.histories.get_mut(partition as usize) {
+                    // Without the first batch of an epoch, its other records cannot be recognised.
                     history.compare(from..offset, &[]);
+                    from = from.max(history.end());
+                }
+                if from < offset {
+                    tracing::warn!(topic = %topic.name, partition, from, to = offset, "records were deleted before their table had them");
+                    self.count_skipped(offset.abs_diff(from));
                 }
                 *cursor = Cursor { offset, epoch: -1 };
                 Ok(ReadProgress::Continues)

@@ -218,6 +218,11 @@ impl PartitionLog {
         (cleaned.to, cleaned.horizon_ms)
     }
 
+    /// Returns the offset below which compaction may have removed records, also in a round that is still running.
+    pub fn compacted_end(&self) -> i64 {
+        self.lock().compaction.compacted_end()
+    }
+
     /// Returns the offset below which compaction may have removed tombstones without a trace.
     ///
     /// A replica whose log ends lower, and that [`LogListener::copied_from`](crate::LogListener::copied_from) has not

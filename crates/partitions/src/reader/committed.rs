@@ -51,6 +51,11 @@ impl CommittedReader {
         })
     }
 
+    /// See [`chronik_log::PartitionLog::compacted_end`]. Returns `None` if this node has no replica of the partition.
+    pub fn compacted_end(&self, topic: &TopicId, partition: i32) -> Option<i64> {
+        Some(self.replica_of(topic, partition)?.log.compacted_end())
+    }
+
     /// Returns about `max_bytes` of committed batches, at least one, starting with the batch that holds `offset`, and
     /// the offset after them. Aborted transactions are omitted.
     ///

@@ -136,7 +136,7 @@ impl TableHost for BrokerHost {
             index,
             offsets: bounds.log_start..bounds.high_watermark,
             high_watermark,
-            compacted_end: bounds.cleaned.0,
+            compacted_end: reader.compacted_end(&topic, index)?,
         }))
     }
 

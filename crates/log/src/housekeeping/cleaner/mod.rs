@@ -224,6 +224,7 @@ impl Cleaner {
         let before: u64 = segments.iter().map(|s| s.size).sum();
         let (mut after, mut met) = (0, OngoingTransactions::default());
         let mut has_removed_deletions = false;
+        partition.lock().compaction.begin_round(cleaned.to);
         for old in group_segments(&cleanable, options.segment_bytes) {
             let mut output = CleanedSegment::new(&self.shared, partition, old, options.index_interval_bytes)?;
             let (mut last_deletion, mut lone_markers, mut lacks_markers) = (-1, Vec::new(), false);

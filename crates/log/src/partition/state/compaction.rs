@@ -20,6 +20,8 @@ impl Default for CleanerProgress {
 /// The cleaner's progress in one log, and what it may have removed.
 pub(crate) struct CompactionState {
     cleaned: CleanerProgress,
+    /// Where the latest round ends, also if it has not got there.
+    round_end: i64,
     deletions_forgotten_to: i64,
     /// Below this offset, earlier runs may have removed records that `deletions_forgotten_to` does not cover.
     unsearched_to: i64,
@@ -32,6 +34,7 @@ impl CompactionState {
     pub(crate) fn new(start: i64) -> Self {
         Self {
             cleaned: CleanerProgress::default(),
+            round_end: 0,
             deletions_forgotten_to: i64::MIN,
             unsearched_to: i64::MIN,
             whole_to: start,
@@ -44,6 +47,15 @@ impl CompactionState {
 
     pub(crate) fn set_cleaned(&mut self, cleaned: CleanerProgress) {
         self.cleaned = cleaned;
+    }
+
+    /// Records that a round begins to replace the segments below `end`.
+    pub(crate) fn begin_round(&mut self, end: i64) {
+        self.round_end = self.round_end.max(end);
+    }
+
+    pub(crate) fn compacted_end(&self) -> i64 {
+        self.cleaned.to.max(self.round_end)
     }
 
     /// Returns the offset below which tombstones may have been removed without a trace.
@@ -93,6 +105,7 @@ impl CompactionState {
 
     pub(crate) fn on_truncation(&mut self, end: i64) {
         self.cleaned.to = self.cleaned.to.min(end);
+        self.round_end = self.round_end.min(end);
         self.unsearched_to = self.unsearched_to.min(end);
         self.whole_to = -1;
     }
@@ -105,6 +118,15 @@ impl CompactionState {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unfinished_round_may_have_removed_records() {
+        let mut state = CompactionState::new(0);
+        state.begin_round(40);
+        assert_eq!((state.cleaned().to, state.compacted_end()), (0, 40));
+        state.on_truncation(30);
+        assert_eq!(state.compacted_end(), 30);
+    }
 
     #[test]
     fn forgotten_deletions_outlast_a_truncation_but_not_a_reset() {
