@@ -7,7 +7,7 @@ ARG BUILDER=rust:1.100.1-bookworm
 FROM ${BUILDER} AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --locked --profile dist --package chronik-cli --features otlp,tables
+RUN cargo build --locked --profile dist --package chronik-cli --features chronik-cli/otlp,chronik-cli/tables
 RUN mkdir /doc /layer \
  && cp -R LICENSE docs /doc \
  && deploy/image/layer.sh target/dist/chronik /doc /layer.tar \
