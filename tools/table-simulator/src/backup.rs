@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chronik_meta::Image;
+use chronik_simulation_host::chance;
 use chronik_simulation_host::reach::reach;
 
 use crate::log::PartitionLog;
@@ -25,6 +26,13 @@ impl Backup {
         world.records[self.records..].iter_mut().for_each(|record| record.is_excused = true);
         world.restored_version = world.image.table(TOPIC).map(|table| table.version);
         world.begin_epochs();
+        // Those epochs may end before a committer runs, so that only their first batches show that they are new.
+        if chance(60) {
+            for (partition, log) in world.logs.iter_mut().enumerate() {
+                log.append(partition, &mut world.records);
+            }
+            world.begin_epochs();
+        }
         NODES.into_iter().for_each(|node| world.update_view(node));
         reach("a backup was restored");
     }
