@@ -63,8 +63,8 @@ struct SegmentRepairs {
 /// What makes a log, or a part of it, unreadable.
 #[derive(Default)]
 pub(crate) struct LogIntegrity {
-    /// Why the whole log is offline.
-    offline: Option<Arc<str>>,
+    /// Why the whole log is offline. A thin pointer, because every partition has one.
+    offline: Option<Arc<String>>,
     /// Ordered by offset.
     ranges: Vec<DamagedRange>,
     /// Incremented when segments are truncated or rewritten, which invalidates earlier scans.
@@ -200,11 +200,11 @@ impl LogIntegrity {
 
     #[inline]
     pub(crate) fn offline(&self) -> Option<&str> {
-        self.offline.as_deref()
+        self.offline.as_deref().map(String::as_str)
     }
 
     pub(crate) fn take_offline(&mut self, why: &str) {
-        self.offline = Some(why.into());
+        self.offline = Some(Arc::new(why.to_owned()));
     }
 
     /// Forgets all damage, because the log was discarded.
